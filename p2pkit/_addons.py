@@ -25,7 +25,7 @@ def _manifests() -> list[dict[str, dict[str, str]]]:
 
     root = Path(__file__).parent
     patterns = "*/entry_points.toml", "systems/*/entry_points.toml"
-    paths = [path for one in patterns for path in sorted(root.glob(one))]
+    paths = [path for pattern in patterns for path in sorted(root.glob(pattern))]
     return [tomllib.loads(path.read_text("utf-8")) for path in paths]
 
 

@@ -380,7 +380,7 @@ def resolve(path: str) -> str:
 def with_moved_modules(packages: Iterable[str]) -> tuple[str, ...]:
     """Return `packages`, and the current path of every module that was below them."""
     packages = tuple(packages)
-    prefixes = tuple(f"{one}." for one in packages)
+    prefixes = tuple(f"{package}." for package in packages)
     moved = [new for old, new in MODULES.items() if new and old.startswith(prefixes)]
     return tuple(dict.fromkeys([*packages, *map(resolve, packages), *moved]))
 

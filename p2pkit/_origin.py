@@ -29,7 +29,7 @@ def commit(root: Path = Path(__file__).parents[1]) -> str:
     except (OSError, subprocess.CalledProcessError):
         return "unknown"
     head, *lines = done.stdout.decode(errors="replace").split("\0")
-    is_modified = any(one.startswith(("1 ", "2 ", "u ", *SHIPPED)) for one in lines)
+    is_modified = any(line.startswith(("1 ", "2 ", "u ", *SHIPPED)) for line in lines)
     found = head.removeprefix("# branch.oid ")
     return "unknown" if found == "(initial)" else found + ", modified" * is_modified
 

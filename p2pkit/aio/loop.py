@@ -296,7 +296,7 @@ class NodeLoop(selector_events.BaseSelectorEventLoop):
     def _set_alarm(self) -> None:
         timers = self._timers
         if len(timers) > self._sweep_at:
-            timers[:] = [one for one in timers if not one[2]._cancelled]
+            timers[:] = [timer for timer in timers if not timer[2]._cancelled]
             heapify(timers)
             self._sweep_at = 2 * len(timers) + MIN_SWEEP
         while timers and timers[0][2]._cancelled:
@@ -581,5 +581,5 @@ class NodeLoop(selector_events.BaseSelectorEventLoop):
 def is_expected(error: BaseException, kinds: tuple[type[BaseException], ...]) -> bool:
     """Return whether an error, or every error of a group, is of one of these kinds."""
     if isinstance(error, BaseExceptionGroup) and not isinstance(error, kinds):
-        return all(is_expected(one, kinds) for one in error.exceptions)
+        return all(is_expected(exception, kinds) for exception in error.exceptions)
     return isinstance(error, kinds)

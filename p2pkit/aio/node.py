@@ -130,7 +130,7 @@ class AsyncioNode(Protocol):
     def bootstrap(self, contacts: Sequence[Address]) -> Operation[Any]:
         """Run `start` with the addresses of these nodes."""
         own = self._aio.ctx.me.address
-        self.contacts = tuple(one for one in contacts if one != own)
+        self.contacts = tuple(contact for contact in contacts if contact != own)
         return self._aio.start(self.contacts)
 
     def receive(self, sender: Address, message: Any) -> None:

@@ -81,8 +81,8 @@ class Process:
         if self._starting is not None:
             return self._starting
         loop = self.loop
-        peers = [self.host.visible_address(one) for one in contacts]
-        if other := next((one for one in peers if one[1] != self.host.port), None):
+        peers = [self.host.visible_address(contact) for contact in contacts]
+        if other := next((peer for peer in peers if peer[1] != self.host.port), None):
             reason = (
                 f"asyncio nodes need one IP address each and the same port, but "
                 f"{other} is not at port {self.host.port}: run one node per address"

@@ -131,8 +131,8 @@ class _Installation:
             self._references = list(map(sys.getrefcount, self._watched))
             self._is_installed = True
             self._modules = len(sys.modules)
-            for one in self._patches:
-                one.put(one.new)
+            for patch in self._patches:
+                patch.put(patch.new)
             if logging.lastResort is not None:
                 logging.lastResort.addFilter(self._log_filter)
 
@@ -144,9 +144,9 @@ class _Installation:
                 return
             self._is_installed = False
             self._execs = audited["exec"]
-            for one in self._patches:
-                if one.get() is one.new:
-                    one.put(one.old)
+            for patch in self._patches:
+                if patch.get() is patch.new:
+                    patch.put(patch.old)
             if logging.lastResort is not None:
                 logging.lastResort.removeFilter(self._log_filter)
             if len(sys.modules) != self._modules:  # they may have imported stand-ins
@@ -159,7 +159,7 @@ class _Installation:
             not self._patches
             or self._execs != audited["exec"]
             or any(map(int.__gt__, references, self._references))
-            or any(one.get() is not one.old for one in self._patches)
+            or any(patch.get() is not patch.old for patch in self._patches)
         )
 
     def _search(self) -> None:
@@ -169,7 +169,7 @@ class _Installation:
         originals = [one.__wrapped__ for one in stand_ins]
         new: dict[int, Any] = {id(one.__wrapped__): one for one in stand_ins}
         closures = (getattr(one._fake, "__closure__", None) or () for one in stand_ins)
-        kept = {id(cell) for one in closures for cell in one}
+        kept = {id(cell) for closure in closures for cell in closure}
         kind = datetime.datetime
         methods = {"now": now, "utcnow": utcnow}
         was_frozen = gc.get_freeze_count()  # frozen objects are hidden from the search
@@ -442,13 +442,13 @@ def _class_patches() -> list[patches.Patch]:
         real_gather(self, children, **options)
         if running.loop is not None:
             self._aio_owner = asyncio.current_task(running.loop)
-            for one in children:
-                one._aio_owner = self
+            for child in children:
+                child._aio_owner = self
 
     def wait(futures: Any, *args: Any) -> Any:
         if running.loop is not None:
-            for one in futures:
-                one._aio_owner = asyncio.current_task(running.loop)
+            for future in futures:
+                future._aio_owner = asyncio.current_task(running.loop)
         return real_wait(futures, *args)
 
     def fail_gathering(self: Any, error: BaseException) -> None:
@@ -486,7 +486,7 @@ def _class_patches() -> list[patches.Patch]:
         asyncio.StreamReader, asyncio.Queue, asyncio.Event, gathering,
     )  # fmt: skip
     changes += [(one, "__hash__", stable_hash) for one in in_sets]
-    return [patches.of_attribute(*one) for one in changes]
+    return [patches.of_attribute(*change) for change in changes]
 
 
 installation = _Installation()

@@ -55,7 +55,9 @@ class Eclipse(Sybil):
         """Return only other attackers, or acknowledge a store and discard it."""
         if isinstance(query, m.Put | m.AnnouncePeer):
             return m.Reply(query.tid, self.ctx.me.id)
-        by_id = {one.id: one for one in self.fellows if one.id != query.sender_id}
+        by_id = {
+            fellow.id: fellow for fellow in self.fellows if fellow.id != query.sender_id
+        }
         nodes = tuple(by_id[one] for one in k_closest(by_id, key, self.config.k))
         token = b"" if isinstance(query, m.FindNode) else TOKEN
         return m.Reply(query.tid, self.ctx.me.id, nodes=nodes, token=token)

@@ -66,7 +66,10 @@ def workload(stage: Stage) -> Script:
     """Read the value at some honest nodes, and look up its key at one."""
     yield from _apply_defenses(stage)
     readers = [stage.pick(_honest_nodes(stage)) for _ in range(READS)]
-    _, *values = yield [readers[0].lookup(KEY), *(one.get(KEY) for one in readers)]
+    _, *values = yield [
+        readers[0].lookup(KEY),
+        *(reader.get(KEY) for reader in readers),
+    ]
     found = values.count(PAGE)
     text = f"{found} of {READS} reads of key {short(KEY)} found the value."
     expect(found == READS or stage.memory.get("attacks"), text)
@@ -92,7 +95,7 @@ def start_attack(
         first = len(stage.seats)
         settings = {"target": KEY, "bep42": valid_ids, **FAST_REFRESH}
         yield Attack(Eclipse, sybils, subnets, settings)
-        attacks[plan] = [one.index for one in stage.seats[first:] if one.is_attacker]
+        attacks[plan] = [seat.index for seat in stage.seats[first:] if seat.is_attacker]
     plural = "s" * (subnets > 1)
     text = f"{sybils} Sybil{'s' * (sybils > 1)} in {subnets} subnet{plural}"
     yield Status("Attack", text + ", valid ids" * valid_ids)
@@ -103,7 +106,7 @@ def stop_attack(stage: Stage) -> Script:
     """Kill all attackers."""
     attackers = _attackers(stage)
     expect(attackers, "no attack is running: start one first")
-    yield [*(one.kill() for one in attackers), Status("Attack", "stopped")]
+    yield [*(attacker.kill() for attacker in attackers), Status("Attack", "stopped")]
     return "The attackers are dead. Lookups are slow until their entries time out."
 
 
@@ -114,7 +117,7 @@ def set_defenses(
     disjoint_paths: bool = False,
 ) -> Script:
     """Switch the checked defenses on at all honest nodes, and the others off."""
-    hosts = {one.address[0] for one in stage.seats}
+    hosts = {seat.address[0] for seat in stage.seats}
     expect(
         len(hosts) > 1 or not (one_per_subnet or check_ids),
         "these defenses need one IP address per node, and here all nodes share one: "
@@ -139,11 +142,13 @@ def read(node: Actor) -> Script:
 
 
 def _honest_nodes(stage: Stage) -> list[Actor]:
-    return [one for one in stage.alive if not stage.seats[one.index].is_attacker]
+    return [node for node in stage.alive if not stage.seats[node.index].is_attacker]
 
 
 def _attackers(stage: Stage) -> list[Actor]:
-    running = (one for one in stage.seats if one.is_attacker and one.state != "dead")
+    running = (
+        seat for seat in stage.seats if seat.is_attacker and seat.state != "dead"
+    )
     return [stage[one.index] for one in running]
 
 
@@ -164,7 +169,7 @@ def _look(node: Kademlia) -> Look:
     config = node.config
     has_copy = node.storage.item(KEY, node.ctx.now()) is not None
     contacts = [node.ctx.me, *node.peers.table.closest(KEY, config.k)]
-    nets = {f"{one.id:x}": net_of(one.address[0]).hex() for one in contacts}
+    nets = {f"{contact.id:x}": net_of(contact.address[0]).hex() for contact in contacts}
     data = {"k": config.k, "max_per_net": config.max_per_net, "nets": nets}
     return Look(HOLDER if has_copy else HONEST, data=data)
 
@@ -180,7 +185,7 @@ def _accepted(overview: Overview) -> list[str]:
         return []
     k = honest[0]["k"]
     max_per_net = honest[0]["max_per_net"] or k
-    nets = {int(id_, 16): net for one in honest for id_, net in one["nets"].items()}
+    nets = {int(id_, 16): net for node in honest for id_, net in node["nets"].items()}
     taken = Counter[str]()
     accepted = []
     for name in sorted(overview.ids, key=lambda name: overview.ids[name] ^ KEY):
@@ -211,7 +216,7 @@ def _combine(overview: Overview) -> dict[str, Look]:
             values={HONEST: is_close and bool(color), "Sybils": is_close and not color},
             position=(1.4 * at.real, at.imag),
             group=CLOSEST * is_close,
-            trails=[one._replace(label="") for one in trails],
+            trails=[trail._replace(label="") for trail in trails],
         )
     return looks
 

@@ -152,7 +152,7 @@ class Sybil(Kademlia):
 
     def conspire(self, fellows: Sequence[Contact]) -> None:
         """Receive the other attackers' contacts, without any message."""
-        others = [one for one in fellows if one.id != self.ctx.me.id]
+        others = [fellow for fellow in fellows if fellow.id != self.ctx.me.id]
         self.fellows = sorted(others, key=lambda one: one.id ^ self.plan.target)
 
     def inspect(self) -> dict[str, Any]:

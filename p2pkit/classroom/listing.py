@@ -101,7 +101,7 @@ def listing(name: str, part: str | None = None) -> Listing:
         return Listing(name, path, 1, source)
     parts = _parts(ast.parse(source))
     spellings = list(_name_variants(path, part, f"{whole}.{part}"))
-    part = next((one for one in spellings if one in parts), part)
+    part = next((spelling for spelling in spellings if spelling in parts), part)
     if part not in parts:
         for module, moved in _definitions(path, spellings):
             return listing(module, moved)
@@ -133,7 +133,7 @@ def _name_variants(path: Path, *parts: str) -> Iterator[str]:
     """Yield the requested definition's name, then its new names if it was renamed."""
     yield from parts
     renamed = _load_renames().get(_module_of(path), {})
-    for owner, dot, name in (one.rpartition(".") for one in parts):
+    for owner, dot, name in (part.rpartition(".") for part in parts):
         now = renamed.get(owner, owner) + dot
         new = renamed.get(owner + dot + name, renamed.get(now + name, name))
         yield new if ":" in new else now + new
@@ -143,15 +143,15 @@ def _definitions(path: Path, spellings: list[str]) -> Iterator[tuple[str, str]]:
     """Yield the module and name of a class or function that moved or is inherited."""
     here = _module_of(path)
     if here and path.stem != "__main__":  # it would run
-        for one in spellings:
+        for spelling in spellings:
             with suppress(AttributeError, ImportError, ValueError):  # no such part
                 found = resolve_name(
-                    one if one.startswith("p2pkit.") else f"{here}:{one}"
+                    spelling if spelling.startswith("p2pkit.") else f"{here}:{spelling}"
                 )
                 found = getattr(found, "fget", found)
                 module = found.__module__
                 name = found.__qualname__
-                if module.startswith("p2pkit.") and (module, name) != (here, one):
+                if module.startswith("p2pkit.") and (module, name) != (here, spelling):
                     yield module, name
 
 
@@ -198,7 +198,7 @@ def _known() -> list[str]:
         folder = ROOT.joinpath(*package.split("."))
         for path in folder.rglob("*.py"):
             parts = short, *path.relative_to(folder).with_suffix("").parts
-            names.add(".".join(one for one in parts if one not in ("", "__init__")))
+            names.add(".".join(part for part in parts if part not in ("", "__init__")))
     return sorted(names - {""})
 
 

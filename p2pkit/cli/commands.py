@@ -269,7 +269,7 @@ def capture(
     # These apply only to a new cluster, not to running programs.
     options: dict[str, Any] = {"nodes": nodes, "processes": processes}
     options |= {"network": network, "seed": seed, "strict": strict}
-    sources = {one: context.get_parameter_source(one) for one in options}
+    sources = {option: context.get_parameter_source(option) for option in options}
     flags = [f"--{x}" for x, at in sources.items() if at and at.name == "COMMANDLINE"]
     if protocol is not None:
         options |= {"source": source, "overwrite": overwrite}

@@ -198,6 +198,8 @@ def example_call(kind: type[Any]) -> list[str]:
     verb = next((one for one in EXAMPLE_METHODS if hasattr(kind, one)), "neighbors")
     method = getattr(kind, verb)
     parameters = list(_inspect.signature(method).parameters.values())[1:]  # not self
-    needed = ["hello" for one in parameters if one.default is one.empty]
+    needed = [
+        "hello" for parameter in parameters if parameter.default is parameter.empty
+    ]
     stays = verb in SPREADING_METHODS and not returns_operation(method)
     return [verb, *needed, *(["--stay", str(STAY_S)] if stays else [])]

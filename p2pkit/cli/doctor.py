@@ -182,11 +182,13 @@ def run_doctor(*, as_json: bool) -> None:
                 advice = "Check that TEMP names a writable folder."
             findings.append(Finding(name, "missing", f"cannot test: {error}", advice))
     if as_json:
-        say(json.dumps([one._asdict() for one in findings]))
+        say(json.dumps([finding._asdict() for finding in findings]))
     else:
         _print_table(findings)
     vital = {"Python", "addresses 127.x.y.z"}
-    if any(one.name in vital and one.state == "missing" for one in findings):
+    if any(
+        finding.name in vital and finding.state == "missing" for finding in findings
+    ):
         raise SystemExit(1)
 
 

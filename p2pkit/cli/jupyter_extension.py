@@ -119,7 +119,7 @@ def update_stills(notebook: Any, folder: Path, running: set[str]) -> None:
     the process ids of the running kernels.
     """
     outputs = (one for cell in notebook["cells"] for one in cell.get("outputs", ()))
-    for data in (one.get("data", {}) for one in outputs):
+    for data in (output.get("data", {}) for output in outputs):
         is_view = WIDGET in data and STILL in data
         if not (is_view and (found := STILL_PATTERN.match("".join(data[STILL])))):
             continue

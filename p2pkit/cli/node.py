@@ -119,7 +119,7 @@ def _is_loopback(address: Address) -> bool:
 
 def _listen_address(text: str | None, contacts: Sequence[Address]) -> Address:
     """Return the address given, or else one from which the contacts are reachable."""
-    remote = next((one for one in contacts if not _is_loopback(one)), None)
+    remote = next((contact for contact in contacts if not _is_loopback(contact)), None)
     if text is None:
         return (_source_address(remote), 0) if remote else loopback_for(contacts)
     address = parse_address(text)

@@ -68,7 +68,7 @@ class ClusterTracker:
         self._cells.pop(cluster, None)
 
     def _find_unreachable(self, clusters: Iterable[Closable]) -> list[Closable]:
-        left = {id(one): one for one in clusters}
+        left = {id(cluster): cluster for cluster in clusters}
         shell = self._shell
         if not left:
             return []
@@ -131,5 +131,5 @@ def track(cluster: Closable) -> None:
 
 def forget(cluster: Closable) -> None:
     """Stop tracking a cluster that was closed."""
-    for one in _notebooks.values():
-        one.forget(cluster)
+    for notebook in _notebooks.values():
+        notebook.forget(cluster)

@@ -445,7 +445,7 @@ class Cluster:
     @property
     def addresses(self) -> list[Address]:
         """The address of each node, in order."""
-        return [one.address for one in self.run.records]
+        return [record.address for record in self.run.records]
 
     @property
     def seed(self) -> int:
@@ -473,7 +473,7 @@ class Cluster:
         options = self._options
         if self._state != "running" or self._run is None:
             return f"<Cluster of {len(self)} {name} nodes, {self._state}>"
-        alive = sum(one.state == "alive" for one in self._run.records)
+        alive = sum(record.state == "alive" for record in self._run.records)
         where = f"{self._run.honest_hosts} processes"
         where += " and a private network" if options.network == "private" else ""
         where = "virtual time" if options.carrier == "virtual" else where
@@ -886,7 +886,7 @@ class Cluster:
                 'cluster.details(i)["folder"] while the node is paused'
             )
             raise ClusterError(reason)
-        alive = (one.name for one in self.alive if not one.is_attacker)
+        alive = (node.name for node in self.alive if not node.is_attacker)
         chosen = self._select(alive if nodes is None else nodes)
         disks = [
             SavedState(x.name, x.address, self.call(x.index, "save")) for x in chosen
@@ -1340,7 +1340,7 @@ class Cluster:
             settings,
         )
         self._join(nodes)
-        return [Node(self, one.index) for one in nodes]
+        return [Node(self, node.index) for node in nodes]
 
     @property
     def attackers(self) -> list[Node]:

@@ -312,7 +312,9 @@ def require_protocol(kind: Any) -> None:
             "receive(self, sender, message)"
         )
         raise ClusterError(reason)
-    if lacking := [one for one in REQUIRED_ATTRIBUTES if not hasattr(kind, one)]:
+    if lacking := [
+        attribute for attribute in REQUIRED_ATTRIBUTES if not hasattr(kind, attribute)
+    ]:
         reason = (
             f"{name} has no {', '.join(lacking)}: derive it from p2pkit.core.Protocol, "
             "which has them"
@@ -517,7 +519,7 @@ def make_overlay(topology: Topology, nodes: int | None) -> Overlay:
         size = DEFAULT_NODES if nodes is None else nodes
         if topology == "complete" and size > MAX_LISTED_NODES:
             members = Members(range(size))
-            linked = tuple(Others(members, one) for one in members)
+            linked = tuple(Others(members, member) for member in members)
             return Overlay(_numbered_names(members), linked)
         return _build_overlay(range(size), NAMED_TOPOLOGIES[topology](size))
     graph: Any = topology
@@ -562,7 +564,7 @@ def _overlay_from_pairs(topology: Any, nodes: int | None) -> Overlay:
             topology = [(a, b) for a, xs in topology.items() for b in _parse_pair(xs)]
         pairs = [(a, b) for a, b in map(_parse_pair, topology)]
         labels = list(dict.fromkeys(itertools.chain.from_iterable(pairs)))
-        if not all(isinstance(one, str) for one in labels):
+        if not all(isinstance(label, str) for label in labels):
             labels = list(map(operator.index, labels))
             pairs = [(operator.index(a), operator.index(b)) for a, b in pairs]
     except (TypeError, ValueError):
@@ -571,8 +573,10 @@ def _overlay_from_pairs(topology: Any, nodes: int | None) -> Overlay:
             f"[(0, 1), (1, 2)], not {brief(topology)}"
         )
         raise ClusterError(reason) from None
-    numbers = [_label_as_int(one) for one in labels]
-    if nodes is not None and all(one is not None and one < nodes for one in numbers):
+    numbers = [_label_as_int(label) for label in labels]
+    if nodes is not None and all(
+        number is not None and number < nodes for number in numbers
+    ):
         kind = type(labels[0]) if labels else int
         labels = list(map(kind, range(nodes)))  # include nodes without links
     size = len(labels) if nodes is None else nodes
@@ -609,7 +613,7 @@ def _label_as_int(label: Any) -> int | None:
 
 def _numbered_names(numbers: Sequence[int]) -> tuple[str, ...]:
     digits = max(2, len(str(max(numbers, default=0))))
-    return tuple(f"n{one:0{digits}d}" for one in numbers)
+    return tuple(f"n{number:0{digits}d}" for number in numbers)
 
 
 def _build_overlay(labels: Sequence[Any], pairs: Iterable[tuple[Any, Any]]) -> Overlay:

@@ -35,15 +35,17 @@ def aliased(hint: Any) -> Any:
         return Any
     parameters = getattr(hint, "__type_params__", ())
     given = get_args(hint)
-    is_plain = all(type(one) is TypeVar for one in parameters)
+    is_plain = all(type(parameter) is TypeVar for parameter in parameters)
     if value is None or not (is_plain and len(parameters) == len(given) > 0):
         return value
-    names = (one.__name__ for one in parameters)
+    names = (parameter.__name__ for parameter in parameters)
     return substituted(value, dict(zip(names, given, strict=True)))
 
 
 def substituted(hint: Any, types: dict[str, Any]) -> Any:
     """Replace the type variables in a hint; `types` has them by name."""
     holder: Any = GenericAlias(tuple, (hint,))  # a bare variable has no subscript
-    given = tuple(types.get(one.__name__, one) for one in holder.__parameters__)
+    given = tuple(
+        types.get(parameter.__name__, parameter) for parameter in holder.__parameters__
+    )
     return get_args(holder[given])[0] if given else hint

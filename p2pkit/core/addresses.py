@@ -245,17 +245,17 @@ class Targets:
 
     def add(self, *addresses: Address) -> None:
         """Add addresses at which nodes of the cluster are now listening."""
-        for one in addresses:
-            if one not in self._addresses:
-                host = one[0]
-                self._addresses[one] = one
+        for address in addresses:
+            if address not in self._addresses:
+                host = address[0]
+                self._addresses[address] = address
                 self._hosts[host] = self._hosts.get(host, 0) + 1
 
     def discard(self, *addresses: Address) -> None:
         """Remove the addresses of departed nodes; other programs may reuse them."""
-        for one in addresses:
-            if self._addresses.pop(one, None) is not None:
-                self._hosts[one[0]] -= 1
+        for address in addresses:
+            if self._addresses.pop(address, None) is not None:
+                self._hosts[address[0]] -= 1
 
     def has_host(self, host: str) -> bool:
         """Return whether a node listens on any port of `host`.

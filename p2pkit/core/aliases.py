@@ -69,8 +69,12 @@ class _AcceptsAliases(msgspec.StructMeta):
 
         body = body | {"__post_init__": post_init}
         kind: Any = super().__new__(mcs, title, bases, body, **flags)
-        if any(getattr(one, "_aliases", None) == {} for one in bases):  # declares them
-            names = [one for one in kind.__struct_fields__ if one.endswith("odds")]
+        if any(
+            getattr(base, "_aliases", None) == {} for base in bases
+        ):  # declares them
+            names = [
+                field for field in kind.__struct_fields__ if field.endswith("odds")
+            ]
             kind._aliases = {x: x.removesuffix("odds") + "probability" for x in names}
             kind._base_fields = frozenset(kind.__struct_fields__)
             for alias, name in kind._aliases.items():

@@ -59,7 +59,7 @@ def site_of(frame: FrameType) -> CallSite:
 def _read_site(frame: FrameType) -> CallSite:
     code = frame.f_code
     steps = [x for x in dis.get_instructions(code) if x.opname != "EXTENDED_ARG"]
-    after = sum(one.offset <= frame.f_lasti for one in steps)
+    after = sum(step.offset <= frame.f_lasti for step in steps)
     use = _use_of_value(steps, after)
     # A handler may start a method and go on; an async method says so with `spawn`.
     is_async = bool(code.co_flags & CO_COROUTINE)
@@ -91,7 +91,7 @@ def _use_of_value(steps: list[dis.Instruction], at: int) -> str:
         return INSPECTED
     if steps[at].opname == "STORE_FAST":
         return _use_of_variable(steps, steps[at].argval)
-    if [one.opname for one in steps[at + 1 : at + 2]] == ["STORE_ATTR"]:
+    if [step.opname for step in steps[at + 1 : at + 2]] == ["STORE_ATTR"]:
         return STORED
     return _USES.get(steps[at].opname, KEPT)
 

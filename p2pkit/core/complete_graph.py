@@ -156,4 +156,4 @@ def without(items: Sequence[T], own: T) -> Sequence[T]:
     others = as_others(items)
     if others is not None and others.members[others.own] == own:
         return Others(others.members, others.own)
-    return tuple(one for one in items if one != own)
+    return tuple(item for item in items if item != own)

@@ -168,7 +168,7 @@ class Stage:
     @property
     def alive(self) -> list[Actor]:
         """The running nodes, in order."""
-        return [Actor(self, one) for one in self.seats if one.state == "alive"]
+        return [Actor(self, seat) for seat in self.seats if seat.state == "alive"]
 
     def side_of(self, node: Actor) -> list[Actor]:
         """Return the running nodes that no partition separates from `node`."""
@@ -188,7 +188,7 @@ class Stage:
 
     def name_of(self, peer: int | Address) -> str:
         """Return the name of the node with this id or address, or ``an outsider``."""
-        names = (one.name for one in self.seats if peer in (one.id, one.address))
+        names = (seat.name for seat in self.seats if peer in (seat.id, seat.address))
         return next(names, "an outsider")
 
     def events(self, kind: type[Event]) -> list[tuple[str, Any]]:

@@ -262,8 +262,8 @@ class Node:
         if self.state is NodeState.ALIVE:
             self.state = NodeState.PAUSED
             self._on_pause()
-            for one in self.sockets:
-                one.pause()
+            for socket in self.sockets:
+                socket.pause()
             self._notify_lifecycle()
 
     def resume(self) -> None:
@@ -278,8 +278,8 @@ class Node:
         if self.state is NodeState.PAUSED:
             self.state = NodeState.ALIVE
             self._on_resume()
-            for one in self.sockets:
-                one.resume()
+            for socket in self.sockets:
+                socket.resume()
             self._notify_lifecycle()
 
     def release(self) -> None:
@@ -418,8 +418,8 @@ class Node:
                 self.protocol.on_ending()
             self.state = NodeState.DEAD
             self._release_address(abrupt=abrupt)
-            for one in self.sockets:
-                one.kill()
+            for socket in self.sockets:
+                socket.kill()
             self._notify_lifecycle()
             self._end_tasks()
 
@@ -483,7 +483,9 @@ class Socket:
         for node in owner.sockets:
             if node.protocol is self:
                 node.kill()
-        owner.sockets = tuple(one for one in owner.sockets if one.protocol is not self)
+        owner.sockets = tuple(
+            socket for socket in owner.sockets if socket.protocol is not self
+        )
 
 
 def seeded(*parts: object) -> random.Random:

@@ -117,7 +117,7 @@ def folds_traceback(function: F) -> F:
 def user_line(error: BaseException) -> str:
     """Return a traceback's last user line, and the last library line below it."""
     frames = traceback.extract_tb(error.__traceback__)
-    own = [one for one in frames if not one.filename.startswith(LIBRARY_DIRS)]
+    own = [frame for frame in frames if not frame.filename.startswith(LIBRARY_DIRS)]
     lines = [_format_frame(one, os.path.basename(one.filename)) for one in own[-1:]]
     # An installed package may be the code under test.
     for one in reversed(frames[frames.index(own[-1]) :] if own else frames):

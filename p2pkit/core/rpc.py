@@ -280,12 +280,12 @@ def _time_out(
 
 def _hop_of(peer_id: int, steps: list[Step]) -> int:
     """Return the hop of an earlier request to a peer, or its referrer's plus one."""
-    for one in steps:
-        if one.peer == peer_id:
-            return one.hop
-    for one in steps:
-        if peer_id in one.returned:
-            return one.hop + 1
+    for step in steps:
+        if step.peer == peer_id:
+            return step.hop
+    for step in steps:
+        if peer_id in step.returned:
+            return step.hop + 1
     return 1
 
 

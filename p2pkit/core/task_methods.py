@@ -45,8 +45,10 @@ def _target_reader(method: Callable[..., Any]) -> Callable[[Any, Any], int | Non
     if method.__name__.startswith("_"):
         return lambda _args, _kwargs: None
     parameters = list(_signature(method).parameters.values())[1:]
-    keys = [one.name for one in parameters if one.annotation in (Id, "Id")]
-    names = [one.name for one in parameters]
+    keys = [
+        parameter.name for parameter in parameters if parameter.annotation in (Id, "Id")
+    ]
+    names = [parameter.name for parameter in parameters]
 
     def target_of(args: tuple[Any, ...], kwargs: dict[str, Any]) -> int:
         given = dict(zip(names, args, strict=False)) | kwargs

@@ -628,7 +628,9 @@ def end_step(protocol: object) -> None:
 
 def forget(operation: Operation[Any], call: Callable[..., object]) -> None:
     """Remove a callback that was passed to an operation's `then`."""
-    operation._callbacks = tuple([one for one in operation._callbacks if one != call])
+    operation._callbacks = tuple(
+        [callback for callback in operation._callbacks if callback != call]
+    )
 
 
 def _hide_running_loop() -> object:

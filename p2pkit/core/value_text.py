@@ -162,7 +162,7 @@ def _fields(value: Any) -> Iterable[tuple[str, Any]] | None:
         names = getattr(kind, "_fields", None)
     else:
         names = getattr(kind, "__dataclass_fields__", None)
-    return None if names is None else ((one, getattr(value, one)) for one in names)
+    return None if names is None else ((name, getattr(value, name)) for name in names)
 
 
 def _runs(items: Iterable[str], is_whole: bool) -> Iterator[str]:

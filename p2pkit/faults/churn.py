@@ -242,7 +242,9 @@ class Measured(Settings, frozen=True):
     form: str = "sessions"
 
     def __repr__(self) -> str:
-        times = (at_s for one in self.sessions for at_s in one[1:] if at_s < inf)
+        times = (
+            at_s for session in self.sessions for at_s in session[1:] if at_s < inf
+        )
         return (
             f"<{self.form}: {len(self.names):,} nodes, {len(self.sessions):,} sessions "
             f"in {max(times, default=0):,.6g} s>"
@@ -251,7 +253,7 @@ class Measured(Settings, frozen=True):
     @property
     def names(self) -> tuple[str, ...]:
         """The nodes of the trace, in order of appearance."""
-        return tuple(dict.fromkeys(one.node for one in self.sessions))
+        return tuple(dict.fromkeys(session.node for session in self.sessions))
 
     def changes(
         self, rng: Rng, nodes: Sequence[int], until_s: float

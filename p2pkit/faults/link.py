@@ -198,7 +198,7 @@ class Verdict(msgspec.Struct, frozen=True, gc=False):
     corrupt: bool = False
 
     def _delayed(self, by_s: float) -> Verdict:
-        delays_s = tuple([one + by_s for one in self.deliveries])
+        delays_s = tuple([delivery + by_s for delivery in self.deliveries])
         return Verdict(delays_s, self.reason, self.corrupt)
 
 

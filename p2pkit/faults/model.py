@@ -266,18 +266,24 @@ class ModelState:
         """Drop what waits for a dead node, and if `abrupt`, what it has yet to send."""
         kept = deque[Transfer]()
         indices = self.indices
-        for one in reversed(self._transfers):
-            packet = one.packet
-            is_unsent = abrupt and packet.source == address and now_s < one.uploaded_s
-            is_unread = packet.to == address and now_s < one.downloaded_s
-            is_queued = packet.stream or one.queued_s <= now_s
+        for transfer in reversed(self._transfers):
+            packet = transfer.packet
+            is_unsent = (
+                abrupt and packet.source == address and now_s < transfer.uploaded_s
+            )
+            is_unread = packet.to == address and now_s < transfer.downloaded_s
+            is_queued = packet.stream or transfer.queued_s <= now_s
             if not (is_unsent or (is_unread and is_queued)):
-                kept.appendleft(one)
+                kept.appendleft(transfer)
                 continue
-            if now_s < one.uploaded_s and packet.source in indices:
-                self._uploads.release(indices[packet.source], packet, one.uploaded_s)
-            if one.queued_s < one.downloaded_s:
-                self._downloads.release(indices[packet.to], packet, one.downloaded_s)
-            for call in one.on_discard:
+            if now_s < transfer.uploaded_s and packet.source in indices:
+                self._uploads.release(
+                    indices[packet.source], packet, transfer.uploaded_s
+                )
+            if transfer.queued_s < transfer.downloaded_s:
+                self._downloads.release(
+                    indices[packet.to], packet, transfer.downloaded_s
+                )
+            for call in transfer.on_discard:
                 call()
         self._transfers = kept

@@ -179,7 +179,9 @@ class Plan:
         return verdict._delayed(resend_s) if resend_s else verdict
 
     def _refresh(self) -> None:
-        self._impairments = [one for one in self.rules if isinstance(one, Impairment)]
+        self._impairments = [
+            rule for rule in self.rules if isinstance(rule, Impairment)
+        ]
         fixed_s = self._link.fixed_delay_s if self._link else 0.0
         varies = self._rules or self.internet or self._model
         self.fixed_delay_s = None if varies else fixed_s
@@ -369,16 +371,18 @@ def _overlay_link(top: Link, below: Link) -> Link:
 
 def _impair_link(link: Link, impairments: list[Impairment], packet: Packet) -> Link:
     delay_s = 0.0
-    for one in impairments:
+    for impairment in impairments:
         ends = (None, packet.source, packet.to)
-        if one.node not in ends or one.peer not in ends:
+        if impairment.node not in ends or impairment.peer not in ends:
             continue
-        if one.field == "latency":
-            delay_s = min(delay_s + one.much, MAX_LATENCY_S)
+        if impairment.field == "latency":
+            delay_s = min(delay_s + impairment.much, MAX_LATENCY_S)
             link = replace(link, latency=Constant(delay_s))
         else:
-            odds = getattr(link, one.field)
-            link = replace(link, **{one.field: odds + (1.0 - odds) * one.much})
+            odds = getattr(link, impairment.field)
+            link = replace(
+                link, **{impairment.field: odds + (1.0 - odds) * impairment.much}
+            )
     return link
 
 

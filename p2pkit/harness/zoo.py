@@ -73,8 +73,8 @@ def _check_broadcast(run: Any) -> Verdict:
 
 
 def _check_publish(run: Any) -> Verdict:
-    for one in run.alive:
-        one.subscribe("all")
+    for node in run.alive:
+        node.subscribe("all")
     run.advance(1)
     return _check_delivery(run, run[0].publish("all", b"last"))
 
@@ -83,7 +83,7 @@ def _check_delivery(run: Any, number: bytes) -> Verdict:
     """Check that all nodes get a message, and none gets a duplicate per incarnation."""
     # Count only events since a node's last start; it may forget earlier messages.
     events = ChainMap(*run.run.hosts.request_all("events_since_restart"))
-    remaining = {one.name: events[one.name] for one in run.alive}
+    remaining = {node.name: events[node.name] for node in run.alive}
     received: dict[str, set[bytes]] = {name: set() for name in remaining}
     twice = set[str]()
     trace = run.trace
@@ -126,8 +126,10 @@ def _check_views_full(run: Any) -> Verdict:
     """Check that no node lacks neighbors while a passive peer has a free slot."""
 
     def underfilled() -> list[str]:
-        views = {one: one.inspect() for one in run.alive}
-        lack = [one for one in views if len(views[one]["active"]) < run.config.active]
+        views = {node: node.inspect() for node in run.alive}
+        lack = [
+            view for view in views if len(views[view]["active"]) < run.config.active
+        ]
         not_full = {one.address for one in lack}
         return [x.name for x in lack if not_full.intersection(views[x]["passive"])]
 
@@ -151,10 +153,10 @@ def _check_pings(run: Any) -> Verdict:
 
 def _check_last_write(run: Any) -> Verdict:
     """Check that all nodes hold the last write, or one concurrent with it."""
-    writes = [one for one in run.history if one.outcome == "ok"]
-    latest_s = max((one.began_s for one in writes), default=0.0)
-    last = [one.args[1:] for one in writes if one.ended_s >= latest_s]
-    held = [one.get(b"key") for one in run.alive]
+    writes = [call for call in run.history if call.outcome == "ok"]
+    latest_s = max((write.began_s for write in writes), default=0.0)
+    last = [write.args[1:] for write in writes if write.ended_s >= latest_s]
+    held = [node.get(b"key") for node in run.alive]
     right = sum(one in (last or [()]) for one in held)
     detail = f"The nodes hold {held}, and the last write was {last}."
     return Verdict("all nodes hold the last write", right, len(held), detail)
@@ -163,8 +165,8 @@ def _check_last_write(run: Any) -> Verdict:
 def _check_membership(run: Any) -> Verdict:
     """Check that each member lists exactly the live members as alive."""
     nodes = run.snapshot().alive
-    alive = {one.id for one in nodes}
-    seen = [{edge.to.id for edge in one.edges} | {one.id} for one in nodes]
+    alive = {node.id for node in nodes}
+    seen = [{edge.to.id for edge in node.edges} | {node.id} for node in nodes]
     right = sum(one == alive for one in seen)
     return Verdict("every node lists exactly the live members", right, len(seen))
 
@@ -192,8 +194,8 @@ def _check_file_is_found(run: Any) -> Verdict:
 
 
 def _check_mean(run: Any) -> Verdict:
-    mean = sum(one.inspect()["own"] for one in run.alive) / len(run.alive)
-    found = {one.name: one.estimate() - mean for one in run.alive}
+    mean = sum(node.inspect()["own"] for node in run.alive) / len(run.alive)
+    found = {node.name: node.estimate() - mean for node in run.alive}
     return check_each(
         "all estimates equal the mean", found, lambda one: abs(one) < 1e-3
     )
@@ -201,12 +203,12 @@ def _check_mean(run: Any) -> Verdict:
 
 def _check_sampling(run: Any) -> Verdict:
     """Check that over 20 periods each node samples all live peers and no others."""
-    seen = {one.name: {one.address} for one in run.alive}
+    seen = {node.name: {node.address} for node in run.alive}
     for _ in range(20):
         run.advance(run.config.period_s)
-        for one in run.alive:
-            seen[one.name].update(peer for peer, _ in one.inspect()["view"])
-    alive = {one.address for one in run.alive}
+        for node in run.alive:
+            seen[node.name].update(peer for peer, _ in node.inspect()["view"])
+    alive = {node.address for node in run.alive}
     return check_each(
         "views sample exactly the live peers", seen, lambda one: one == alive
     )
@@ -225,11 +227,11 @@ def _check_events(run: Any) -> Verdict:
     """Check that each member got each event once, even across a partition."""
     run[0].publish("last")
     run.advance(10 * run.config.push_pull_s)
-    sent = sorted(one.args[0] for one in run.history if one.verb == "publish")
-    received = {one.name: list[str]() for one in run.alive}
-    for one in run.trace:
-        if isinstance(one.event, UserEvent):
-            received[one.node].append(one.event.name)
+    sent = sorted(call.args[0] for call in run.history if call.verb == "publish")
+    received = {node.name: list[str]() for node in run.alive}
+    for record in run.trace:
+        if isinstance(record.event, UserEvent):
+            received[record.node].append(record.event.name)
     return check_each(
         "every node receives each event exactly once",
         received,

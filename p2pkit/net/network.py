@@ -316,8 +316,10 @@ class Network:
         """Return whether the loop can watch one more socket; `select` has a limit."""
         if not self._uses_select:
             return True
-        alive = (one for one in self.nodes.values() if one.state is not NodeState.DEAD)
-        listening = sum(1 + isinstance(one, streams.DualNode) for one in alive)
+        alive = (
+            node for node in self.nodes.values() if node.state is not NodeState.DEAD
+        )
+        listening = sum(1 + isinstance(node, streams.DualNode) for node in alive)
         return listening + len(self.streams) + len(self._running) < MAX_SELECT_SOCKETS
 
     def report_no_socket(self, node: NetNode) -> None:
@@ -360,7 +362,7 @@ class Network:
         """Free the timers, stream addresses and objects of dead incarnations."""
         self.wheel.sweep()
         if not self.captures and self.wire_tap is None:
-            used = {one.local for one in self.streams}
+            used = {stream.local for stream in self.streams}
             self.ends = {at: name for at, name in self.ends.items() if at in used}
         gc.collect()  # a node and its protocol form a reference cycle
 

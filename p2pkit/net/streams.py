@@ -71,7 +71,11 @@ class StreamNode(NetNode):
 
     def wire_count(self) -> WireCount:
         """Return counts of the node's traffic to and from the kernel."""
-        ours = (one.wire_count() for one in self.network.streams if one.node is self)
+        ours = (
+            stream.wire_count()
+            for stream in self.network.streams
+            if stream.node is self
+        )
         count = sum(ours, self.totals.ended + WireCount(lives=0))  # a copy
         count.lives = 1
         count.is_there = self.state is not NodeState.DEAD

@@ -101,8 +101,8 @@ def call_hints(protocol: Any, verb: str, count: int) -> dict[str, Any]:
             result = next(iter(variables.values()), Unresolved)
     types = []
     first = 0 if isinstance(attribute, staticmethod) else 1
-    for one in list(signature(method).parameters.values())[first:]:
-        repeats = count if one.kind is one.VAR_POSITIONAL else 1
-        types += [hints.get(one.name, Any)] * repeats
+    for parameter in list(signature(method).parameters.values())[first:]:
+        repeats = count if parameter.kind is parameter.VAR_POSITIONAL else 1
+        types += [hints.get(parameter.name, Any)] * repeats
     args: Any = (*types, *[Any] * count)[:count]
     return {"args": tuple[args], "result": result}

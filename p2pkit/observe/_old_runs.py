@@ -110,7 +110,7 @@ class LegacyReader:
         homes |= {"p2pkit.core.events", "p2pkit.core.addresses"}
         packages = set(map(package_of, homes)) - {None}
         seen = [vars(sys.modules[one]) for one in homes if one in sys.modules]
-        used = {id(one) for names in seen for one in names.values()}
+        used = {id(name) for names in seen for name in names.values()}
         self._own: dict[str, list[Any]] = {}  # structs that the protocol's code sees
         self._others: dict[str, list[Any]] = {}  # events of attackers, NATs, parts
         self._all: dict[str, list[Any]] = {}
@@ -291,7 +291,7 @@ class LegacyReader:
             hints = hints | call_hints(self._protocol, items[1], len(items[2]))
             if items[names.index("outcome")] != "ok":
                 hints["result"] = Any  # an error message, or None
-        items = list(map(self.read, items, [hints.get(one, Any) for one in names]))
+        items = list(map(self.read, items, [hints.get(name, Any) for name in names]))
         return build(kind, kind.__name__, names, items)
 
     def _as_unread(self, value: Any) -> Unread:
@@ -359,7 +359,9 @@ def _union_members(hint: Any) -> tuple[Any, ...]:
     args = get_args(hint)
     if args and kind in (Union, UnionType, Literal, Final):
         members = map(type, args) if kind is Literal else args
-        return tuple(dict.fromkeys(x for one in members for x in _union_members(one)))
+        return tuple(
+            dict.fromkeys(x for member in members for x in _union_members(member))
+        )
     with suppress(NameError):  # an alias may use names that only checkers import
         if inner := aliased(hint):
             own = getattr(kind, "__type_params__", ())  # a NewType or an alias

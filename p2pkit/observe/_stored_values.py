@@ -160,12 +160,12 @@ def as_json(value: Any, parents: tuple[int, ...] = ()) -> Any:
         return "..."
     parents += (id(value),)
     if names := field_names(type(value)):
-        return {one: as_json(getattr(value, one), parents) for one in names}
+        return {name: as_json(getattr(value, name), parents) for name in names}
     if isinstance(value, dict) and all(type(key) is str for key in value):
         return {key: as_json(one, parents) for key, one in value.items()}
     if isinstance(value, (dict, *COLLECTIONS)):
         items = value.items() if isinstance(value, dict) else value
-        return [as_json(one, parents) for one in items]
+        return [as_json(item, parents) for item in items]
     return hex(value) if isinstance(value, int) else repr(value)
 
 
@@ -323,7 +323,7 @@ def _as_tuple(items: Sequence[Any]) -> tuple[Any, ...]:
 def load(data: bytes) -> Any:
     """Decode what `dump` wrote."""
     listed, numbers, body = msgspec.msgpack.decode(data)
-    if any(len(one) > MAX_SHARED_BYTES for one in numbers):
+    if any(len(number) > MAX_SHARED_BYTES for number in numbers):
         reason = "a shared number is too long"
         raise msgspec.DecodeError(reason)
     events = [x for x in subclasses(Event) if "<locals>" in x.__qualname__]
@@ -413,8 +413,8 @@ def _build_instance(kind: Any, name: str, values: dict[str, Any]) -> Any:
 def subclasses(base: type) -> list[Any]:
     """Return a class and all classes that derive from it."""
     kinds = [base]
-    for one in kinds:
-        kinds += one.__subclasses__()
+    for kind in kinds:
+        kinds += kind.__subclasses__()
     return list(dict.fromkeys(kinds))
 
 

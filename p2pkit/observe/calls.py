@@ -134,7 +134,7 @@ class Operations(NamedTuple):
     @classmethod
     def of(cls, calls: Iterable[Call]) -> Operations:
         """Count the outcomes of some calls."""
-        outcomes: list[str] = [one.outcome for one in calls]
+        outcomes: list[str] = [call.outcome for call in calls]
         return cls(*map(outcomes.count, cls._fields))
 
     def __str__(self) -> str:

@@ -350,7 +350,7 @@ def _unless_links_are_unknown(
 ) -> Verdict:
     """Withdraw a failure if the class joins in its own way and reports no neighbors."""
     kind: Any = getattr(cluster, "protocol_class", None)
-    if verdict.outcome != "fails" or kind is None or any(one.edges for one in nodes):
+    if verdict.outcome != "fails" or kind is None or any(node.edges for node in nodes):
         return verdict
     state = state_of(kind)
     is_stated = kind.neighbors is not core.Protocol.neighbors or (state and state.links)
@@ -383,7 +383,7 @@ def _ids_in(result: Any) -> list[int] | None:
     """Return the ids of a contact or of a list of contacts; None for anything else."""
     contacts = [result] if hasattr(result, "id") else result
     if isinstance(contacts, list | tuple) and all(hasattr(x, "id") for x in contacts):
-        return [one.id for one in contacts]
+        return [contact.id for contact in contacts]
     return None
 
 

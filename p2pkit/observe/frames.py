@@ -76,8 +76,8 @@ class NodeLook(msgspec.Struct, frozen=True, omit_defaults=True):
         """Return the color of every part that has a category or a hue."""
         found = [self.color] if isinstance(self.color, str) else []
         found += (*self.cells, *self.rings, *(self.sees or {}).values())
-        found += [one[2] for one in self.keys] + [one[3] for one in self.ranges]
-        return found + [one[2] for one in self.trails]
+        found += [key[2] for key in self.keys] + [one[3] for one in self.ranges]
+        return found + [trail[2] for trail in self.trails]
 
 
 class Legend(msgspec.Struct, frozen=True):
@@ -221,7 +221,7 @@ class Frame(msgspec.Struct, frozen=True, kw_only=True):
             self.tips,
             self.meters or (),
         )
-        drawn = sum(1 + len(one.colors()) for one in self.looks.values())
+        drawn = sum(1 + len(look.colors()) for look in self.looks.values())
         drawn += sum(1 + len(values) for _, values in self.samples)
         return 1 + sum(map(len, parts)) + drawn + (self.legend is not None)
 
@@ -256,7 +256,7 @@ class Scene:
         """Apply the next frame."""
         self.number = frame.number
         self.at_s = frame.at_s
-        self.nodes.update((one.name, one) for one in frame.nodes)
+        self.nodes.update((node.name, node) for node in frame.nodes)
         for name in frame.gone:
             self.nodes.pop(name, None)
             self.looks.pop(name, None)
@@ -272,7 +272,7 @@ class Scene:
             self.meters = frame.meters
         if frame.blocks:
             self.blocks = _latest(self.blocks | frame.blocks)
-        self.notes.update(((one.at_s, one.text), one) for one in frame.notes)
+        self.notes.update(((note.at_s, note.text), note) for note in frame.notes)
         while len(self.notes) > MAX_NOTES:
             del self.notes[next(iter(self.notes))]
 
@@ -447,7 +447,7 @@ class Film:
     def between(self, first_s: float, last_s: float) -> list[Frame]:
         """Return the frames after `first_s` and up to `last_s`, to draw messages."""
         with self._lock:
-            return [one for one in self._frames if first_s < one.at_s <= last_s]
+            return [frame for frame in self._frames if first_s < frame.at_s <= last_s]
 
     def __len__(self) -> int:
         return len(self._frames)

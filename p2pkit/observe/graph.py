@@ -109,7 +109,7 @@ class _CompleteEdges:
         return {one: self._edge(name, one) for one in self._names if one != name}
 
     def _into(self, name: str) -> dict[str, Any]:
-        return {one: self._edge(one, name) for one in self._kinds if one != name}
+        return {kind: self._edge(kind, name) for kind in self._kinds if kind != name}
 
     def _edge(self, source: str, target: str) -> dict[str, Any]:
         """Return an edge's attributes; networkx needs one object in both its rows."""

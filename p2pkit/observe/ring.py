@@ -122,7 +122,7 @@ def replicas(
     places, shared = positions_from_details(nodes)
     state = state_of(getattr(cluster, "protocol_class", None))
     is_unstated = state is not None and SUCCESSOR in state.links and state.keys is None
-    if is_unstated or any(UNREADABLE in require_details(one) for one in nodes):
+    if is_unstated or any(UNREADABLE in require_details(node) for node in nodes):
         return Verdict("keys are where they belong", 0, 0, no_keys(nodes))
     held: dict[int, list[int]] = {}
     for index, place in enumerate(places):
@@ -183,7 +183,7 @@ def owners(cluster: Watched, keys: Iterable[int], start: int = 0) -> Verdict:
     snapshot = cluster.snapshot(details=True)
     alive = [index for index, node in enumerate(snapshot.nodes) if node.is_alive]
     places, _ = positions_from_details(snapshot.alive)
-    ids = [one.id for one in places]
+    ids = [place.id for place in places]
     exact = 0
     asked = 0
     first = dict[str, Any]()
@@ -300,7 +300,10 @@ def _wrong_finger(
 
 def _cycles(places: Sequence[RingPosition]) -> list[list[int]]:
     at = {place.id: index for index, place in enumerate(places)}
-    alive = [[at[one] for one in place.successors if one in at] for place in places]
+    alive = [
+        [at[successor] for successor in place.successors if successor in at]
+        for place in places
+    ]
     after = [some[0] if some else index for index, some in enumerate(alive)]
     return cycles_of(dict(enumerate(after)))
 

@@ -157,7 +157,9 @@ class Kept:
         self._set_contents(records, snapshot, calls, incomplete)
         for kind, indexes in self.about.get("linked_to_all", {}).items():
             nodes = self.snapshot().nodes
-            edges = Members(Edge(kind, Contact(one.id, one.address)) for one in nodes)
+            edges = Members(
+                Edge(kind, Contact(node.id, node.address)) for node in nodes
+            )
             shared = {index: Others(edges, index) for index in indexes}
             self._snapshot = with_tuples(with_edges(self.snapshot(), shared))
         self._trace.let_go = let_go
@@ -177,13 +179,13 @@ class Kept:
         old = LegacyReader(version, kind, module)
         records = [old.read(one, Record) for one in split_records(trace)]
         snapshot, calls, *rest = decode(end) if version > 1 else (None, [])
-        calls = [old.read_call(one, any(rest)) for one in calls]
+        calls = [old.read_call(call, any(rest)) for call in calls]
         if version == 2 and len(calls) == OLD_LIMIT:
             rest = [f"only its last {OLD_LIMIT:,} operations were kept"]
         self._set_contents(records, old.read(snapshot, Snapshot), calls, "".join(rest))
         self._trace.old_digest = sha256(trace).hexdigest()
         # A lower bound, since a node counts its events from its last start.
-        stored = Counter(one.node for one in records)
+        stored = Counter(record.node for record in records)
         nodes = self._snapshot.nodes if self._snapshot else ()
         missing = sum(max(0, x.counters.events - stored[x.name]) for x in nodes)
         self._trace.let_go = missing
@@ -200,18 +202,18 @@ class Kept:
         """Validate and keep what was read; `gap` says what the calls lack."""
         if not (
             all(type(x) is Record and isinstance(x.event, Event) for x in records)
-            and all(type(one) is Call for one in calls)
+            and all(type(call) is Call for call in calls)
             and isinstance(snapshot, Snapshot | None)
         ):
             reason = "a record, a call or the overlay is of another type"
             raise TypeError(reason)
         self._snapshot = snapshot
         self._trace = _StoredTrace(limit=max(1, len(records)))
-        for one in records:
-            self._trace.append(one)
+        for record in records:
+            self._trace.append(record)
         self.trace: Trace = self._trace
         self.history = StoredHistory(calls)
-        lost = next((one.verb for one in calls if has_unread(one)), None)
+        lost = next((call.verb for call in calls if has_unread(call)), None)
         unread = lost and f"the values of {lost}() could not be stored or read"
         self.history.incomplete = gap or unread or ""
 

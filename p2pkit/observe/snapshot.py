@@ -108,12 +108,12 @@ def with_tuples(snapshot: Snapshot) -> Snapshot:
 def total(counters: Iterable[Counters]) -> Counters:
     """Sum counters by name, keeping the names in order of first appearance."""
     whole = Counters()
-    for one in counters:
-        _add_tallies(whole.sent, one.sent)
-        _add_tallies(whole.received, one.received)
-        _add_counts(whole.rejected, one.rejected)
-        _add_counts(whole.dropped, one.dropped)
-        whole.events += one.events
+    for counter in counters:
+        _add_tallies(whole.sent, counter.sent)
+        _add_tallies(whole.received, counter.received)
+        _add_counts(whole.rejected, counter.rejected)
+        _add_counts(whole.dropped, counter.dropped)
+        whole.events += counter.events
     return whole
 
 

@@ -47,7 +47,7 @@ def put_then_get_from_afar(stage: Stage, distance: Distance) -> Script:
     value = stage.word()
     key = yield writer.put(value.encode())
     yield 0.5
-    far = [one for one in stage.alive if distance(one.id, key) >= 0.5]
+    far = [node for node in stage.alive if distance(node.id, key) >= 0.5]
     some = [stage.pick(far or None) for _ in range(READER_CHOICES)]
     gaps = yield [one.apply(_nearest_known, key, distance) for one in some]
     reader = some[gaps.index(max(gaps))]

@@ -73,7 +73,10 @@ def package_of(module: str) -> str | None:
     if module.startswith(f"{PACKAGE}."):  # built-in: no add-on manifest needed
         return ".".join(module.split(".")[:3])
     packages = protocol_packages() if module.startswith("p2pkit.") else ()
-    return next((one for one in packages if f"{module}.".startswith(f"{one}.")), None)
+    return next(
+        (package for package in packages if f"{module}.".startswith(f"{package}.")),
+        None,
+    )
 
 
 class Registry(Mapping[str, type[Any]]):
@@ -138,7 +141,7 @@ def canonical_name(name: str) -> str:
     """
     if name in PROTOCOLS:
         return name
-    known = {_normalize(one): one for one in reversed(list(PROTOCOLS))}
+    known = {_normalize(protocol): protocol for protocol in reversed(list(PROTOCOLS))}
     if _normalize(name) in known:
         return known[_normalize(name)]
     near = difflib.get_close_matches(_normalize(name), known, 1)

@@ -133,7 +133,9 @@ class Rejoiner:
         if self.lost and self._contacts_in:
             self._contacts_in = self._contacts_in - 1 if found else 0
             if not self._contacts_in:
-                self.lost += [one for one in self.contacts if one not in self.lost]
+                self.lost += [
+                    contact for contact in self.contacts if contact not in self.lost
+                ]
         self.lost = [one for one in self.lost if one not in found]
         if self.lost:
             self.lost.append(self.lost.pop(0))

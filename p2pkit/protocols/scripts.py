@@ -34,7 +34,7 @@ def await_spread(
 
     def missing() -> int:
         names = reached()
-        return sum(one.is_alive and one.name not in names for one in nodes)
+        return sum(node.is_alive and node.name not in names for node in nodes)
 
     try:
         yield from stage.until(lambda: not missing(), what, SPREAD_TIMEOUT_S)
@@ -44,7 +44,7 @@ def await_spread(
             f"within {SPREAD_TIMEOUT_S:g} s"
         )
         raise RequestTimeout(reason) from None
-    return f"{what} reached all {sum(one.is_alive for one in nodes)} nodes"
+    return f"{what} reached all {sum(node.is_alive for node in nodes)} nodes"
 
 
 def receivers(stage: Stage, what: bytes, kind: type[Heard] = Heard) -> set[str]:
@@ -69,7 +69,7 @@ def publish_rumor(node: Actor, text: str, rumor: bytes) -> Script:
 
     def is_over() -> Script:
         states = yield [one.inspect() for one in stage.alive]
-        return not any(rumor in one["hot"] for one in states)
+        return not any(rumor in state["hot"] for state in states)
 
     yield from stage.until(is_over, f"the rumor {text!r} to die out", 60)
     knows = yield [one.knows(rumor) for one in stage.alive]
@@ -154,7 +154,7 @@ def describe_hits(
     node: Actor, words: str, hits: Sequence[Any], label: str = "hits"
 ) -> str:
     """Return a search's outcome; `label` says so if it did not wait for all hits."""
-    owners = ", ".join(sorted({node.stage.name_of(one.address) for one in hits}))
+    owners = ", ".join(sorted({node.stage.name_of(hit.address) for hit in hits}))
     found = f"{label} from {owners}" if hits else "hits from no node"
     return f"{node} searched for {words!r}: {found}."
 

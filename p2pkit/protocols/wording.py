@@ -11,7 +11,7 @@ def listed(items: Iterable[object]) -> str:
     >>> listed(["n01", "n02", "n03"])
     'n01, n02 and n03'
     """
-    *first, last = [str(one) for one in items] or ["no node"]
+    *first, last = [str(item) for item in items] or ["no node"]
     return f"{', '.join(first)} and {last}" if first else last
 
 

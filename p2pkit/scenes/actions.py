@@ -58,12 +58,12 @@ class Parameter:
                 if math.isfinite(number := kind(text)):
                     return number
             raise ValueError("an integer" if kind is int else "a number")
-        options: dict[str, Any] = {str(one): one for one in self.choices}
+        options: dict[str, Any] = {str(choice): choice for choice in self.choices}
         if kind is bool:
             options = {"true": True, "false": False}
             text = text.lower()
         if kind is Actor:
-            options = {one.name: stage[one.index] for one in stage.seats}
+            options = {seat.name: stage[seat.index] for seat in stage.seats}
         if text not in options:
             expected = "a node's name" if kind is Actor else " or ".join(options)
             raise ValueError(expected)
@@ -83,28 +83,30 @@ class Action:
     def form(self) -> dict[str, Any]:
         """Return the action's name, label, help and input fields as plain data."""
         label = self.name.replace("_", " ").capitalize()
-        fields = [one.form() for one in self.parameters]
+        fields = [parameter.form() for parameter in self.parameters]
         form = {"name": self.name, "label": label, "help": self.help, "fields": fields}
         return form if self.at_node else form | {"at_node": False}
 
     def bind(self, node: Actor, values: Mapping[str, Any]) -> Script:
         """Return the action's script for a node, or raise `LocalProtocolError`."""
-        known = [one.name for one in self.parameters]
+        known = [parameter.name for parameter in self.parameters]
         if unknown := [name for name in values if name not in known]:
             takes = ", ".join(known) or "no parameters"
             reason = f"{self.name} has no parameter {unknown[0]!r}; it takes {takes}"
             raise LocalProtocolError(reason)
         given = {}
-        for one in self.parameters:
-            if (value := values.get(one.name)) is None:
-                if one.default is REQUIRED:
-                    reason = f"{self.name} needs a value for {one.name}"
+        for parameter in self.parameters:
+            if (value := values.get(parameter.name)) is None:
+                if parameter.default is REQUIRED:
+                    reason = f"{self.name} needs a value for {parameter.name}"
                     raise LocalProtocolError(reason)
                 continue
             try:
-                given[one.name] = one.read(value, node.stage)
+                given[parameter.name] = parameter.read(value, node.stage)
             except ValueError as error:
-                reason = f"{self.name}: {one.name} must be {error}, not {brief(value)}"
+                reason = (
+                    f"{self.name}: {parameter.name} must be {error}, not {brief(value)}"
+                )
                 raise LocalProtocolError(reason) from None
         return self.script(node if self.at_node else node.stage, **given)
 

@@ -55,7 +55,7 @@ def as_python(cluster: Cluster, since: int, since_s: float) -> str:
     except _NoLiteralError as error:
         why = str(error)
     try:
-        later = [one for one in entries if one.number >= since]
+        later = [entry for entry in entries if entry.number >= since]
         cell = _CellWriter(cluster).write(later, since_s, now_s)
     except _NoLiteralError as error:
         reason = f"cannot write this run as Python: {error}"

@@ -126,7 +126,7 @@ class Director:
             "hints": list(it.hints),
             "colors": list(it.colors),
             "layout": it.layout,
-            "actions": [one.form() for one in self._actions.values()],
+            "actions": [action.form() for action in self._actions.values()],
         }
 
     def _scene_settings(self) -> str:

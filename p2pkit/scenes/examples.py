@@ -122,7 +122,7 @@ def _oracles(cluster: Cluster) -> Iterator[Callable[[Cluster], Verdict]]:
     if state is None or state.distance is None:
         return
     nodes = cluster.snapshot(details=True).alive
-    keys = {key for one in nodes for key in (one.details or {}).get("items", ())}
+    keys = {key for node in nodes for key in (node.details or {}).get("items", ())}
     for key in sorted(keys)[:MAX_KEYS]:
         yield partial(check.holders, key=key)
     yield partial(check.k_closest, lookups=LOOKUPS)

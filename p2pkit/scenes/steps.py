@@ -62,7 +62,7 @@ def _records_of(path: Any, hops: Sequence[Hop], trace: list[Record]) -> list[Rec
 
 
 def _records_about(item: Any, trace: list[Record]) -> list[Record]:
-    return [one for one in trace if mentions(one.event, [item])]
+    return [record for record in trace if mentions(record.event, [item])]
 
 
 def broadcast_of(ended: Record, trace: list[Record]) -> list[Record]:
@@ -74,9 +74,9 @@ def broadcast_of(ended: Record, trace: list[Record]) -> list[Record]:
         return []
     begun = [
         heard.what
-        for one in trace
-        if one.node == ended.node and operation.began_s <= one.at_s <= ended.at_s
-        if (heard := receipt_of(one.event)) is not None and heard.sender is None
+        for record in trace
+        if record.node == ended.node and operation.began_s <= record.at_s <= ended.at_s
+        if (heard := receipt_of(record.event)) is not None and heard.sender is None
     ]
     return _records_about(begun[0], trace) if len(begun) == 1 else []
 
@@ -86,8 +86,13 @@ def changes_of(path: Any, hops: Sequence[Hop], trace: Iterable[Record]) -> list[
     records = _records_of(path, hops, kept(trace))
     received_in = {(hop.target, hop.at_s): hop.number for hop in hops if not hop.took_s}
     return [
-        Change(one.at_s, one.node, one.event, received_in.get((one.node, one.at_s)))
-        for one in records
+        Change(
+            record.at_s,
+            record.node,
+            record.event,
+            received_in.get((record.node, record.at_s)),
+        )
+        for record in records
     ]
 
 
@@ -95,9 +100,11 @@ def _records_between(
     records: Sequence[Record], first_s: float, last_s: float
 ) -> list[Record]:
     """Return the records of a period, with the start of what spread during it."""
-    inside = [one for one in records if first_s <= one.at_s <= last_s + ROUNDING_S]
+    inside = [
+        record for record in records if first_s <= record.at_s <= last_s + ROUNDING_S
+    ]
     spreading = [heard.what for one in inside if (heard := receipt_of(one.event))]
-    earlier = [one for one in records if one.at_s < first_s]
+    earlier = [record for record in records if record.at_s < first_s]
     return [one for one in earlier if mentions(one.event, spreading)] + inside
 
 
@@ -114,7 +121,7 @@ def draw_steps(
     protocol has no drawing, or if its drawing says no more than the cluster's frames.
     """
     tracker, members, run_records = builder.copy_looks({hop.source for hop in hops})
-    has_looks = any(isinstance(one.what, bytes) for one in changes)
+    has_looks = any(isinstance(change.what, bytes) for change in changes)
     if not hops or not (tracker.is_of_operation or has_looks):
         return []
     times_s = _times_of_steps(hops, changes)
@@ -150,7 +157,7 @@ def draw_steps(
 def _times_of_steps(hops: Sequence[Hop], changes: Sequence[Change]) -> list[float]:
     """Return when each step has happened; no step is earlier than the one before."""
     arrivals_s = [hop.at_s + hop.took_s if hop.ok else hop.at_s for hop in hops]
-    events_s = [one.at_s for one in changes if not isinstance(one.what, bytes)]
+    events_s = [change.at_s for change in changes if not isinstance(change.what, bytes)]
     first_s, last_s = min([hops[0].at_s, *events_s]), max(events_s, default=0.0)
     return list(accumulate([first_s, *arrivals_s, last_s], max))
 

@@ -218,4 +218,4 @@ def _nodes_in_traceback(simulation: Simulation, error: BaseException) -> list[No
     """Return the nodes that were in a method of their protocol or of their driver."""
     owners = {id(x.f_locals.get("self")) for x, _ in walk_tb(error.__traceback__)}
     nodes = simulation.nodes.values()
-    return [one for one in nodes if id(one) in owners or id(one.protocol) in owners]
+    return [node for node in nodes if id(node) in owners or id(node.protocol) in owners]

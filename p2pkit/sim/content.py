@@ -173,7 +173,7 @@ def place(
         message = f"{max(copies)} copies of one file need as many nodes that share, "
         message += f"and there are {len(sharers)}"
         raise ValueError(message)
-    holders = tuple(tuple(sorted(rng.sample(sharers, one))) for one in copies)
+    holders = tuple(tuple(sorted(rng.sample(sharers, copy))) for copy in copies)
     names = tuple(f"{label} {file_name(i)}".strip() for i in range(len(copies)))
     return Content(names, tuple(popularity), holders, nodes)
 

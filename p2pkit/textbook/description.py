@@ -69,7 +69,10 @@ def lookup(node: Actor, word: str = "hello") -> Script:
     key = hash_of(word.encode())
     found = yield node.lookup(key)
     contacts = [found] if isinstance(found, Contact) else found[:3]
-    names = ", ".join(node.stage.name_of(one.address) for one in contacts) or "no node"
+    names = (
+        ", ".join(node.stage.name_of(contact.address) for contact in contacts)
+        or "no node"
+    )
     return f"{node} looked up {short(key)} and found {names}."
 
 
@@ -146,7 +149,7 @@ def _kademlia_state(node: Kademlia) -> dict[str, Any]:
         {
             "low": low,
             "high": high,
-            "contacts": [int(one.id) for one in contacts],
+            "contacts": [int(contact.id) for contact in contacts],
             "replacements": [],
         }
         for low, high, contacts in _subtrees(node)
@@ -233,7 +236,7 @@ def _others(node: Chord, contacts: list[Contact | None]) -> list[Contact]:
     """Return each peer once; in a small ring, the lists wrap around to the node."""
     me = node.ctx.me
     peers = (one for one in dict.fromkeys(contacts) if one is not None and one != me)
-    return [Contact(int(one.id), one.address) for one in peers]
+    return [Contact(int(peer.id), peer.address) for peer in peers]
 
 
 _CHORD_STATE: State = State(
@@ -381,12 +384,12 @@ def _search_for_a_song(stage: Stage, limit: int, label: str) -> Script:
 
 
 def _search_state(node: Flooding) -> dict[str, Any]:
-    links = [format_address(one) for one in sorted(node.links)]
+    links = [format_address(link) for link in sorted(node.links)]
     return {"files": list(node.files), "links": links}
 
 
 def _search_tables(node: Flooding) -> Iterator[PanelTable]:
-    links = [Peer(one) for one in sorted(node.links)]
+    links = [Peer(link) for link in sorted(node.links)]
     yield PanelTable("Links", ("peers",), [(links,)])
     files = ((name, len(data)) for name, data in node.files.items())
     yield PanelTable("Shared files", ("name", "bytes"), files)

@@ -64,9 +64,9 @@ class _EclipseStory:
     def __init__(self, stage: Stage, sent: list[Sent]) -> None:
         self.stage = stage
         self.sent = sent
-        honest = (stage[one.index] for one in stage.seats if not one.is_attacker)
+        honest = (stage[seat.index] for seat in stage.seats if not seat.is_attacker)
         self.honest = sorted(honest, key=lambda one: one.id ^ KEY)
-        live = [one for one in self.honest if one.is_alive]
+        live = [node for node in self.honest if node.is_alive]
         self.reader = (live or self.honest)[-1]
         self.publisher = self.honest[-2]
         self.holders: list[str] = []
@@ -74,7 +74,9 @@ class _EclipseStory:
 
     @property
     def sybils(self) -> list[Actor]:
-        found = (self.stage[one.index] for one in self.stage.seats if one.is_attacker)
+        found = (
+            self.stage[seat.index] for seat in self.stage.seats if seat.is_attacker
+        )
         return sorted(found, key=lambda one: one.id ^ KEY)
 
     def look(self, node: Actor, color: str, position: tuple[float, float]) -> Look:
@@ -97,12 +99,12 @@ class _EclipseStory:
         for rank, node in enumerate(self.sybils):
             look = self.look(node, SYBIL, (-1.0, 0.3 * (rank - 1)))
             looks[node.name] = look._replace(group=MACHINE)
-        arrows = [_arrow(one, label) for one in messages]
+        arrows = [_arrow(message, label) for message in messages]
         return Slide(text, looks, messages=arrows, sent=messages)
 
     def find_holders(self) -> Script:
         alive = self.stage.alive
-        held = yield [one.apply(_holds) for one in alive]
+        held = yield [node.apply(_holds) for node in alive]
         self.holders = [x.name for x, holds in zip(alive, held, strict=True) if holds]
 
     def tell_renewal(self) -> Script:
@@ -117,7 +119,7 @@ class _EclipseStory:
     def find_accepted(self) -> Script:
         """Let the reader look up the key, and note the nodes that it ends with."""
         contacts = yield self.reader.lookup(KEY)
-        self.accepted = [self.stage.name_of(one.id) for one in contacts]
+        self.accepted = [self.stage.name_of(contact.id) for contact in contacts]
         self.stage.memory["accepted"] = self.accepted
 
     def exchange(self, node: Actor, kind: type[m.Query], start: int) -> Lookup:
@@ -140,7 +142,7 @@ class _EclipseStory:
         yield self.publisher.put(PAGE)
         yield from self.find_holders()
         stores, replies = self.exchange(self.publisher, m.Put, start)
-        by_target = {one.target: one for one in stores}
+        by_target = {store.target: store for store in stores}
         return list(by_target.values()), list({x.source: x for x in replies}.values())
 
     def read(self) -> Script:
@@ -193,7 +195,7 @@ class _EclipseStory:
             "Nodes stand by their distance d to a key, the closest at the left."
         )
         stores, _ = yield from self.publish()
-        closest = [one.name for one in self.honest[:K]]
+        closest = [node.name for node in self.honest[:K]]
         expect(set(self.holders) == set(closest), f"{self.holders} hold the value")
         text = f"{self.publisher} stores a value at the k = {K} closest nodes."
         yield self.slide(text, stores, "store")
@@ -205,7 +207,7 @@ class _EclipseStory:
         expect((yield from self.read()), "the first read has failed")
 
     def is_captured(self) -> Script:
-        sybils = [one.name for one in self.sybils]
+        sybils = [sybil.name for sybil in self.sybils]
         found = yield [one.lookup(KEY) for one in (self.reader, self.publisher)]
         return all([self.stage.name_of(x.id) for x in one] == sybils for one in found)
 
@@ -222,8 +224,10 @@ class _EclipseStory:
             f"So {self.reader} now accepts only Sybils as the {K} closest."
         )
         stores, replies = yield from self.publish()
-        sybils = {one.name for one in self.sybils}
-        expect({one.target for one in stores} == sybils, "an honest node got a store")
+        sybils = {sybil.name for sybil in self.sybils}
+        expect(
+            {store.target for store in stores} == sybils, "an honest node got a store"
+        )
         text = f"{self.publisher} renews the value regularly, but now at the Sybils."
         yield self.slide(text, stores, "store")
         expect(sybils.isdisjoint(self.holders), "a Sybil has kept the value")
@@ -243,14 +247,14 @@ class _EclipseStory:
         yield self.slide("That is an eclipse: every honest node works, yet reads fail.")
 
     def defend(self) -> Script:
-        subnets = {net_of(one.address[0]) for one in self.sybils}
+        subnets = {net_of(sybil.address[0]) for sybil in self.sybils}
         expect(len(subnets) == 1, "the Sybils are in several subnets")
         yield self.slide(
             "Ids are free, but all these Sybils have addresses in one subnet."
         )
         yield from scene.set_defenses(self.stage, one_per_subnet=True)
         yield from self.find_accepted()
-        sybils = {one.name for one in self.sybils}
+        sybils = {sybil.name for sybil in self.sybils}
         honest = [name for name in self.accepted if name not in sybils]
         expect(len(honest) == K - 1, f"the reader accepts {self.accepted}")
         yield self.slide(

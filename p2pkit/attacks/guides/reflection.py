@@ -56,7 +56,7 @@ def _holds(node: Kademlia) -> bool:
 
 
 def _total(messages: Sequence[Sent]) -> int:
-    return sum(one.wire_bytes for one in messages)
+    return sum(message.wire_bytes for message in messages)
 
 
 def _is_reflected(sent: Sent, requests: Sequence[Sent]) -> bool:
@@ -87,9 +87,11 @@ class _ReflectionStory:
         spent = _total([one for one in shown if one.source == self.attacker.name])
         hit = _total([one for one in shown if one.target == self.victim.name])
         looks = {}
-        for one in self.servers:
-            badge = "pings\nfirst" * (one.name in self.defended)
-            looks[one.name] = Look(SERVER, badge, position=(0, 0.34 * (one.index - 1)))
+        for server in self.servers:
+            badge = "pings\nfirst" * (server.name in self.defended)
+            looks[server.name] = Look(
+                SERVER, badge, position=(0, 0.34 * (server.index - 1))
+            )
         sends = f"sends\n{spent:,} B" if spent else ATTACKER
         gets = f"gets\n{hit:,} B" if hit else VICTIM
         looks[self.attacker.name] = Look(ATTACKER, sends, position=(-1.0, 0.0))
@@ -98,8 +100,8 @@ class _ReflectionStory:
         return Slide(text, looks, trails, [*map(self.arrow, messages)], sent=shown)
 
     def find_defended(self) -> Script:
-        alive = [one for one in self.servers if one.is_alive]
-        found = yield [one.apply(_validates) for one in alive]
+        alive = [server for server in self.servers if server.is_alive]
+        found = yield [node.apply(_validates) for node in alive]
         self.defended = [x.name for x, is_on in zip(alive, found, strict=True) if is_on]
 
     def arrow(self, sent: Sent) -> Trail:
@@ -121,7 +123,7 @@ class _ReflectionStory:
         """Ask in the victim's name; return the requests, and what they caused."""
         start = len(self.sent)
         source = self.victim.address
-        queries = [(one, self.query(one)) for one in servers]
+        queries = [(server, self.query(server)) for server in servers]
         yield [_Spoof(source, one.address, query) for one, query in queries]
         requests = [self.as_sent(one, query) for one, query in queries]
         yield SETTLE_S
@@ -185,13 +187,13 @@ class _ReflectionStory:
         )
 
     def defend(self) -> Script:
-        yield [one.apply(_validate_addresses) for one in self.servers]
+        yield [server.apply(_validate_addresses) for server in self.servers]
         yield from self.find_defended()
         yield self.slide(
             "The defense: before a large reply, check the address with a ping."
         )
         requests, pings = yield from self.forge(self.servers)
-        are_pings = [isinstance(one.message, m.Ping) for one in pings]
+        are_pings = [isinstance(ping.message, m.Ping) for ping in pings]
         expect(
             are_pings == [True] * SERVERS,
             "the victim was not sent one ping by each node",
@@ -221,7 +223,7 @@ def _script(stage: Stage, sent: list[Sent]) -> Script:
     yield stage[SERVERS].leave()  # the victim runs no DHT, and so answers no ping
     yield Attack(KademliaProber, 1)
     story = _ReflectionStory(stage, sent)
-    held = yield [one.apply(_holds) for one in story.servers]
+    held = yield [server.apply(_holds) for server in story.servers]
     expect(all(held), "a DHT node lacks the value")
     yield story.slide(f"Three DHT nodes hold a value of {len(VALUE)} bytes.")
     yield story.slide(
@@ -237,7 +239,7 @@ def forge_requests(stage: Stage, sent: list[Sent]) -> Script:
     story = _ReflectionStory(stage, sent)
     yield from story.find_defended()
     yield story.slide("Kill a DHT node and restart it, and it has lost the defense.")
-    servers = [one for one in story.servers if one.is_alive]
+    servers = [server for server in story.servers if server.is_alive]
     for one in (story.attacker, story.victim):
         if not one.is_alive:
             yield story.slide(f"The attack needs {one}: click it to restart it.")

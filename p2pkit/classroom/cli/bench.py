@@ -45,7 +45,7 @@ def run_bench(
     rows = experiment(name)
     options = options | dict(_parse_option(rows, text) for text in others)
     known = signature(rows).parameters
-    if unknown := [one for one in options if one not in known]:
+    if unknown := [option for option in options if option not in known]:
         fail(f"{name} has no option {unknown[0]}: it has {', '.join(known)}")
     out = _heat_map_path(name, out)
     found: list[Any] = []
@@ -105,9 +105,9 @@ def _with_progress(rows: Iterable[Row], name: str) -> Iterator[Row]:
     )
     task = line.add_task(name, total=None)
     with line:
-        for one in rows:
+        for row in rows:
             line.stop()  # hide the spinner while a row is printed
-            yield one
+            yield row
             line.advance(task)
             line.start()
 

@@ -170,7 +170,7 @@ def _require_work(
     found: Collection,
     only: list[str],
 ) -> None:
-    has_work = any(not only or one.lab in only for one in attempts)
+    has_work = any(not only or attempt.lab in only for attempt in attempts)
     if paths and not has_work and not found.remarks:
         places = printable(", ".join(map(str, paths)))
         wanted = " or ".join(only or ["any lab"])
@@ -190,7 +190,7 @@ def _downloads(
     if labs and not found.downloads:
         fail("--assignment is about a platform's download: name the download as well")
     if time:
-        sightings = (seen for one in attempts for seen in one.sightings)
+        sightings = (seen for attempt in attempts for seen in attempt.sightings)
         moodle = {it.download for it in sightings if it.label.platform == "moodle"}
         if len(moodle) != 1 or len(found.downloads) != 1:
             fail("--downloaded is about one download from Moodle: name only that one")

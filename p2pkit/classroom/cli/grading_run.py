@@ -62,7 +62,7 @@ class GradingRun:
     ) -> None:
         """Add downloads to the ledger; `remarks` is by the path that was named."""
         ledger = self.folder.ledger
-        self.attempts = [one for one in attempts if one.lab in self.slugs]
+        self.attempts = [attempt for attempt in attempts if attempt.lab in self.slugs]
         self.remarks = [one for of_path in remarks.values() for one in of_path]
         self._old_remarks = set[str]().union(*ledger.index.remarks.values())
         lines = {
@@ -101,16 +101,18 @@ class GradingRun:
 
     def summarize(self, *, has_downloads: bool) -> None:
         """Print what is new or open, and the totals; exit if nothing was graded."""
-        ran = [one for one in self.outcomes if not one.record.result.refused]
+        ran = [
+            outcome for outcome in self.outcomes if not outcome.record.result.refused
+        ]
         remarks = sorted({*map(format_remark, self.remarks)})
         for line in remarks:
             if line not in self._old_remarks or not ran:
                 warn(line)
         left_out = self.folder.chooser.left_out
         if not ran:
-            for one in self.attempts:
-                if one.id in left_out:
-                    warn(printable(f"{one.path}: {left_out[one.id]}"))
+            for attempt in self.attempts:
+                if attempt.id in left_out:
+                    warn(printable(f"{attempt.path}: {left_out[attempt.id]}"))
         if self.report.decisions:
             warn(DECISIONS)
         for line in self.report.decisions:
@@ -120,7 +122,9 @@ class GradingRun:
             notes = pluralize(len(self.report.information), "note")
             where += f", with {notes} in report.txt"
         if not has_downloads:
-            listed = [one for one in self.grades if one.result.refused not in UNGRADED]
+            listed = [
+                grade for grade in self.grades if grade.result.refused not in UNGRADED
+            ]
             given = sum(not one.result.refused for one in listed)
             say(f"{pluralize(given, 'grade')} written{_open_totals(listed)}: {where}")
             return
@@ -130,7 +134,7 @@ class GradingRun:
             raise SystemExit(1)
 
     def _totals(self, ran: Sequence[Outcome]) -> str:
-        grades = {one.entry.key: one for one in self.grades}
+        grades = {grade.entry.key: grade for grade in self.grades}
         finals = [grades[it.submission.student, it.submission.slug] for it in ran]
         given = [
             it for it, one in zip(ran, finals, strict=True) if not one.result.refused
@@ -141,17 +145,22 @@ class GradingRun:
     def _count_failed(self) -> int:
         """Count this run's files that are no attempt, or that may count for nobody."""
         histories = self.folder.histories.values()
-        open_ids = {it.id for one in histories if not one.counts for it in one.attempts}
+        open_ids = {
+            it.id
+            for history in histories
+            if not history.counts
+            for it in history.attempts
+        }
         open_ids |= self.folder.chooser.unsettled.keys()
-        attempts = {one.id for one in self.attempts} & open_ids
-        return len(attempts) + len({one.path for one in self.remarks})
+        attempts = {attempt.id for attempt in self.attempts} & open_ids
+        return len(attempts) + len({remark.path for remark in self.remarks})
 
     def _may_run_notebooks(self, private: Sequence[Path | None]) -> bool:
         """Return whether a whole notebook can be run safely; if not, add a caveat."""
         settings = self.group.settings
         confidential = [*private, settings.secret_file, settings.course, settings.out]
         confidential += [settings.roster, settings.names, settings.overrides]
-        confidential += [one.gradebook for one in settings.labs.values()]
+        confidential += [lab.gradebook for lab in settings.labs.values()]
         why = "" if self.policy.trust else why_not_visible(confidential)
         if why:
             self.caveats.append(
@@ -224,7 +233,7 @@ def _progress_text(outcome: Outcome, final: Grade) -> str:
 
 def _open_totals(grades: Sequence[Grade]) -> str:
     """Return how many grades have no points, as it follows the number of the others."""
-    pending = sum(bool(one.pending) for one in grades)
-    withheld = sum(bool(one.result.refused) for one in grades) - pending
+    pending = sum(bool(grade.pending) for grade in grades)
+    withheld = sum(bool(grade.result.refused) for grade in grades) - pending
     counts = {"pending": pending, "withheld": withheld}
     return "".join(f", {count} {word}" for word, count in counts.items() if count)

@@ -59,8 +59,10 @@ def run_lab(folder: str | None, args: list[str]) -> None:
     if tour := find_first_lecture(root):
         defaults.append(f"--LabApp.default_url=/lab/tree/{tour}")
     # JupyterLab ignores all of its options if one is repeated.
-    given = {one.partition("=")[0] for one in args}
-    command += [one for one in defaults if one.partition("=")[0] not in given]
+    given = {arg.partition("=")[0] for arg in args}
+    command += [
+        default for default in defaults if default.partition("=")[0] not in given
+    ]
     if os.name == "posix":
         # No second process in between: signals and the exit status are Jupyter's.
         os.execv(sys.executable, [*command, *args])
@@ -92,7 +94,11 @@ def root_of(
         return here
     copy = here if is_copy else here / COPY_FOLDER
     if not copy.exists():
-        around = (one for one in here.parents if (one / ORIGINALS / LECTURES).is_dir())
+        around = (
+            parent
+            for parent in here.parents
+            if (parent / ORIGINALS / LECTURES).is_dir()
+        )
         copy = next(around, copy)
     _copy(course, copy, with_labs=True)
     return copy

@@ -202,13 +202,13 @@ def similar(
     found = group.collection()
     works = found.latest(submissions, settings)
     for slug in group.slugs:
-        if of_lab := [one for one in works if one.slug == slug]:
+        if of_lab := [work for work in works if work.slug == slug]:
             given = released(group.course.source(slug))
             pairs, page = compare(of_lab, given, threshold, found.remarks)
             path = settings.out / "similarity" / f"{slug}.html"
             replace_file(path, page.encode())
-            for one in pairs:
-                say(f"{slug}: {one.one} and {one.other} share {one.share:.0%}")
+            for pair in pairs:
+                say(f"{slug}: {pair.one} and {pair.other} share {pair.share:.0%}")
             say(f"{slug}: {pluralize(len(pairs), 'similar pair')}: see {path}")
     for remark in found.remarks:
         warn(format_remark(remark))

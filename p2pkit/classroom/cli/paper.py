@@ -90,9 +90,11 @@ def paper(
         warn(line)
     sheets = []
     with progress("writing", len(group.students)) as advance:
-        for one in group.students:
-            sheets.append(make_sheet(test, one.id, _name(group, one), chosen, secret))
-            advance(one.id)
+        for student in group.students:
+            sheets.append(
+                make_sheet(test, student.id, _name(group, student), chosen, secret)
+            )
+            advance(student.id)
     sheets_file = settings.out / "paper" / f"{test}-sheets.html"
     key_file = settings.out / "paper" / f"{test}-key.html"
     key = key_html(test, sheets, chosen).encode()

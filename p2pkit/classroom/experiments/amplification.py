@@ -135,12 +135,14 @@ def _kademlia_probes(cluster: Cluster) -> list[Probe]:
     cluster.advance(5.0)
     near = 1
     key = cluster[0].put(b"x" * ITEM_BYTES)
-    ids: list[int] = [one.id for one in cluster]
+    ids: list[int] = [node.id for node in cluster]
     holder = ids.index(closest(ids, key, 1)[0])
     torrents = [Id(cluster[near].id ^ (1 + number)) for number in range(SAMPLES)]
     announcers = [one for one in range(NODES) if one != near][:PEERS]
-    cluster.call_many((one, "announce", (torrents[0],)) for one in announcers)
-    cluster.call_many((0, "announce", (one,)) for one in torrents[1:])
+    cluster.call_many(
+        (announcer, "announce", (torrents[0],)) for announcer in announcers
+    )
+    cluster.call_many((0, "announce", (torrent,)) for torrent in torrents[1:])
     unknown = Id(cluster[near].id ^ (1 << 20))
     wrong = b"12345678"
     tid = b"1234"

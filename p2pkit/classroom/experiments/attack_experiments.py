@@ -131,15 +131,15 @@ def _sample_phase(
         sent = (_sent_by_honest(cluster) - before) / siege.reads
         success = sum(one == siege.value for one in found) / siege.reads
         reads = operations(kept(cluster.trace), "get")[-siege.reads :]
-        asked = fmean(one["asked"] for one in reads)
+        asked = fmean(read["asked"] for read in reads)
         spent = sum(one.inspect()["spent"] for one in _live_nodes(cluster.attackers))
         share = contamination(cluster, key, rng)
         yield Sample(phase, cluster.now(), success, share, asked, sent, spent)
 
 
 def _sent_by_honest(cluster: Cluster) -> int:
-    names = {one.name for one in cluster.honest}
-    seen = [one for one in cluster.snapshot().nodes if one.name in names]
+    names = {node.name for node in cluster.honest}
+    seen = [node for node in cluster.snapshot().nodes if node.name in names]
     return sum(it.messages for one in seen for it in one.counters.sent.values())
 
 
@@ -149,14 +149,14 @@ def contamination(cluster: Cluster, key: int, rng: Any) -> float:
     `cluster`: Kademlia nodes, with or without attackers. `key`: the key to look up.
     `rng`: chooses the nodes that perform the lookups.
     """
-    bad = {one.id for one in cluster.attackers}
+    bad = {attacker.id for attacker in cluster.attackers}
     lookers = rng.sample(_live_nodes(cluster.honest), LOOKUPS)
-    found = [contact.id for one in lookers for contact in one.lookup(key)]
+    found = [contact.id for looker in lookers for contact in looker.lookup(key)]
     return sum(one in bad for one in found) / len(found)
 
 
 def _live_nodes(nodes: Iterable[Any]) -> list[Any]:
-    return [one for one in nodes if one.state == "alive"]
+    return [node for node in nodes if node.state == "alive"]
 
 
 def liars(
@@ -181,7 +181,7 @@ def liars(
         for _ in range(lookups):
             key = rng.getrandbits(160)
             looker = rng.choice(cluster.honest)
-            others = [one.id for one in cluster.honest if one.id != looker.id]
+            others = [node.id for node in cluster.honest if node.id != looker.id]
             ids = [contact.id for contact in looker.lookup(key)]
             found += closest(others, key, 1)[0] in ids
     return found / lookups

@@ -85,8 +85,10 @@ class ConvergedRing(SmallNetwork):
     def owner(self, key: int) -> int:
         """Return the id of the live virtual node that owns a key, by brute force."""
         if not self._ids:
-            places = (one for node in self.nodes for one in node.protocol.positions)
-            self._ids = sorted(one.me.id for one in places)
+            places = (
+                position for node in self.nodes for position in node.protocol.positions
+            )
+            self._ids = sorted(place.me.id for place in places)
         return self._ids[bisect_left(self._ids, key) % len(self._ids)]
 
     def saw(self, record: Record) -> None:

@@ -37,7 +37,7 @@ class UploadNetwork:
         for upload in dict.fromkeys(uploads):
             alike = [x for x, y in zip(addresses, uploads, strict=True) if y == upload]
             plan.add(Only(Link(latency=LATENCY, bandwidth=Bandwidth(upload)), alike))
-        self._before = [_sent_bytes(one) for one in self.nodes]
+        self._before = [_sent_bytes(node) for node in self.nodes]
 
     def advance(self, seconds: float) -> None:
         """Advance time; raise `InvariantViolated` if a node crashes."""

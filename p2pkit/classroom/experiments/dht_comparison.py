@@ -125,7 +125,7 @@ def _get(node: Any, key: Any) -> Any:
 
 def _round_trips(cluster: Cluster, verb: str, last: int) -> float:
     rows = operations(kept(cluster.trace), verb)[-last:]
-    return float(median(one["took_ms"] for one in rows)) / ROUND_TRIP_MS
+    return float(median(row["took_ms"] for row in rows)) / ROUND_TRIP_MS
 
 
 def _traffic(node: Any) -> tuple[int, int]:

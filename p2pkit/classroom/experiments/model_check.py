@@ -252,7 +252,9 @@ class _Timeless(Fingerprinter):
         return super().parts_of(value)
 
     def encode(self, tokens: list[Any]) -> bytes:
-        return super().encode([0.0 if type(one) is float else one for one in tokens])
+        return super().encode(
+            [0.0 if type(token) is float else token for token in tokens]
+        )
 
 
 class _RingNode(ModelNode):
@@ -457,7 +459,7 @@ class RingModel:
 
     def repairs(self, world: RingState) -> list[Step]:
         """Return the repair steps of the nodes that have no request in flight."""
-        waiting = {one.asker for one in world.flights}
+        waiting = {flight.asker for flight in world.flights}
         return [
             ("repair", self.names[at])
             for at, state in enumerate(world.nodes)
@@ -490,7 +492,7 @@ class RingModel:
     def apply_step(self, world: RingState, step: Step) -> RingState:
         """Return the state after a step."""
         at = self.names.index(step[1])
-        others = tuple(one for one in world.flights if one.asker != at)
+        others = tuple(flight for flight in world.flights if flight.asker != at)
         match step[0]:
             case "join":
                 first = [i for i, state in enumerate(world.nodes) if state >= 0][:1]
@@ -509,7 +511,7 @@ class RingModel:
             case "repair":
                 world = world._replace(busy=world.busy | {at})
                 world = self._apply_input(world, at, "repair")
-        waiting = {one.asker for one in world.flights}
+        waiting = {flight.asker for flight in world.flights}
         return world._replace(busy=world.busy & waiting)
 
     def _exchange(self, world: RingState, number: int) -> RingState:
@@ -551,7 +553,7 @@ class RingModel:
             me = self.contacts[at]
             tables = self.machines[at].tables[max(state, 0)]
             if state >= 0 and tables.successors:
-                after = tuple(self.by_id[one] for one in tables.successors)
+                after = tuple(self.by_id[successor] for successor in tables.successors)
                 before = tables.predecessor
                 name = None if before is None else self.by_id[before]
                 found.append(MemberState(self.names[at], me.id, after, name))

@@ -58,7 +58,11 @@ class Group(SmallNetwork):
 
     def reports(self, kind: type[E]) -> list[tuple[Record, E]]:
         """Return the records of one kind of event, each with its event."""
-        return [(one, one.event) for one in self.records if isinstance(one.event, kind)]
+        return [
+            (record, record.event)
+            for record in self.records
+            if isinstance(record.event, kind)
+        ]
 
     def advance(self, seconds: float) -> None:
         """Advance virtual time."""
@@ -118,7 +122,9 @@ class Group(SmallNetwork):
         alive = [node for node in self.nodes if node.state == "alive"]
         gossips = [getattr(node.protocol, "gossip", None) for node in alive]
         is_complete = all(view == len(self.nodes) - 1 for view in self.view_sizes())
-        return is_complete and not any(len(one.queue) for one in gossips if one)
+        return is_complete and not any(
+            len(gossip.queue) for gossip in gossips if gossip
+        )
 
     def settle(self) -> None:
         """Advance time until the group converges, triggering repair where needed."""

@@ -94,9 +94,9 @@ def summary(ledger: Ledger, news: bytes, nodes: int = 16) -> dict[str, float]:
 def _all_subscribed(cluster: Cluster) -> bool:
     """Return whether every node has received all its neighbors' subscriptions."""
     degree = min(DEGREE, len(cluster) - 1)
-    details = [one.details or {} for one in cluster.snapshot(details=True).nodes]
-    peers = (one["neighbors"] for one in details)
-    return all(sum(TOPIC in topics for _, topics in one) == degree for one in peers)
+    details = [node.details or {} for node in cluster.snapshot(details=True).nodes]
+    peers = (detail["neighbors"] for detail in details)
+    return all(sum(TOPIC in topics for _, topics in peer) == degree for peer in peers)
 
 
 def _broadcast(way: str, cluster: Cluster, news: bytes) -> None:
@@ -116,8 +116,8 @@ def _broadcast(way: str, cluster: Cluster, news: bytes) -> None:
 
 def _is_rumor_over(cluster: Cluster, rumor: bytes) -> bool:
     """Return whether no node still spreads a rumor; a few may never receive it."""
-    details = [one.details or {} for one in cluster.snapshot(details=True).nodes]
-    return cluster[0].knows(rumor) and not any(one["hot"] for one in details)
+    details = [node.details or {} for node in cluster.snapshot(details=True).nodes]
+    return cluster[0].knows(rumor) and not any(detail["hot"] for detail in details)
 
 
 def _wait_for_silence(cluster: Cluster) -> None:

@@ -74,7 +74,9 @@ class CourseFiles:
         """Return the name of each id that is on the roster or has work in a lab."""
         names = dict.fromkeys(self.works(slug), "")
         if roster := self.roster():
-            names |= {one.id: full_name(roster, one) for one in roster.students}
+            names |= {
+                student.id: full_name(roster, student) for student in roster.students
+            }
         return dict(sorted(names.items()))
 
     def works(self, slug: str) -> dict[str, Work]:

@@ -27,12 +27,12 @@ def enter(reads: Sequence[Path], empty: Sequence[Path], size_bytes: int) -> None
     It needs a mount namespace with private mounts; raises `OSError` if a step fails.
     """
     place = Path.cwd()
-    reads = [one.absolute() for one in reads if os.path.exists(one)]
+    reads = [read.absolute() for read in reads if os.path.exists(read)]
     (root := place / ".root").mkdir()
     call_libc("mount", b"tmpfs", bytes(root), b"tmpfs", 0, b"size=%d" % size_bytes)
     for path in *reads, *filter(os.path.exists, empty), place:
         _mirror(path, root)
-    for path in dict.fromkeys(one.resolve() for one in reads):
+    for path in dict.fromkeys(read.resolve() for read in reads):
         target = _bind(path, root)
         call_libc("syscall", MOUNT_SETATTR, -1, target, AT_RECURSIVE, READ_ONLY, 32)
     _bind(place, root)

@@ -93,7 +93,7 @@ class Assignments:
 
     def questions_on(self, attempts: Iterable[Attempt]) -> list[str]:
         """Return the questions about downloads of several labs with these attempts."""
-        ids = {it for one in attempts for it in self._downloads_of[one.id]}
+        ids = {it for attempt in attempts for it in self._downloads_of[attempt.id]}
         return sorted({self._mixed[it] for it in ids if it in self._mixed})
 
     def rivalry(self, counts: Attempt, others: Iterable[Attempt]) -> str:
@@ -171,7 +171,7 @@ class Assignments:
 
 def titles(label: Label) -> list[str]:
     """Return the readings of Blackboard's assignment title, the shortest first."""
-    return [plain_word(label.text.removesuffix(one)) for one in label.logins]
+    return [plain_word(label.text.removesuffix(login)) for login in label.logins]
 
 
 def _are_unrelated(*downloads: list[tuple[Attempt, Sighting]]) -> bool:

@@ -90,7 +90,8 @@ def merged(old: Attempt | None, new: Attempt) -> Attempt:
         "dated": first.dated,
     }
     known = [
-        one if one.path else structs.replace(one, **found) for one in old.sightings
+        sighting if sighting.path else structs.replace(sighting, **found)
+        for sighting in old.sightings
     ]
     sightings = tuple(sorted({*known, *new.sightings}))
     return structs.replace(old if old.students else new, sightings=sightings)
@@ -108,6 +109,8 @@ def ignored_ids(attempts: Sequence[Attempt], settings: Settings) -> set[str]:
         return {(one.lab, one.content, *it) for it in found}
 
     marked = {it for it, mark in settings.attempts.items() if mark == "ignore"}
-    known = {it for one in attempts if one.id in marked for it in uploads(one)}
-    others = [one for one in attempts if one.id not in settings.attempts]
+    known = {
+        it for attempt in attempts if attempt.id in marked for it in uploads(attempt)
+    }
+    others = [attempt for attempt in attempts if attempt.id not in settings.attempts]
     return marked | {one.id for one in others if uploads(one) & known}

@@ -35,14 +35,16 @@ class Bindings:
             self.rows.setdefault((chooser.spelling(student), slug), []).extend(of_grade)
         self.made_for: dict[str, tuple[str, ...]] = {}
         for key, of_grade in self.rows.items():
-            now = tuple(one.content for one in self._history(key).candidates)
+            now = tuple(
+                candidate.content for candidate in self._history(key).candidates
+            )
             for name in (row.key(*key) for row in of_grade):
                 self.made_for[name] = made_for.get(name, now)
 
     def require_known_attempts(self) -> None:
         """Refuse an override whose id is unknown, once its lab has attempts."""
-        labs = {one.lab for one in self.chooser.attempts}
-        known = {"", EVERY_ATTEMPT, *(one.id for one in self.chooser.attempts)}
+        labs = {attempt.lab for attempt in self.chooser.attempts}
+        known = {"", EVERY_ATTEMPT, *(attempt.id for attempt in self.chooser.attempts)}
         for (student, slug), rows in self.rows.items():
             for row in rows:
                 if slug in labs and row.attempt not in known:
@@ -154,18 +156,21 @@ class Bindings:
     def _other_attempt(self, row: Override, key: Key) -> str:
         """Describe the attempt that an override is for; empty if it may count."""
         history = self._history(key)
-        contents = {one.id: one.content for one in history.attempts}
+        contents = {attempt.id: attempt.content for attempt in history.attempts}
         made_for = {*(self.made_for[row.key(*key)] or self._first(history.attempts))}
         if row.attempt:
             made_for = {contents.get(row.attempt, row.attempt)}
         if not made_for or row.attempt == EVERY_ATTEMPT:
             return ""
-        if made_for & {one.content for one in history.candidates}:
+        if made_for & {candidate.content for candidate in history.candidates}:
             return ""
         if made_for & {*contents.values()}:
             return "another attempt"
-        for one in self.chooser.attempts:
-            if one.id in self.chooser.ignored_ids and made_for & {one.id, one.content}:
+        for attempt in self.chooser.attempts:
+            if attempt.id in self.chooser.ignored_ids and made_for & {
+                attempt.id,
+                attempt.content,
+            }:
                 return "an attempt that is ignored"
         return "an attempt that is not this student's in this lab"
 

@@ -45,9 +45,9 @@ def of_lab(results: Sequence[Result], slug: str) -> list[Result]:
 
     Raises `LabError` if there are none.
     """
-    found = [one for one in results if one.lab == slug]
+    found = [result for result in results if result.lab == slug]
     if not found:
-        there = ", ".join(sorted({one.lab for one in results})) or "none at all"
+        there = ", ".join(sorted({result.lab for result in results})) or "none at all"
         reason = f"there are no grades of {slug}: there are {there}. Set LAB to one"
         raise LabError(reason)
     return found
@@ -106,12 +106,12 @@ def points(results: Sequence[Result]) -> pd.DataFrame:
     """
     rows: list[dict[str, Any]] = [
         {
-            "student": one.student,
-            "lab": one.lab,
-            **{check.id: check.earned for check in one.checks},
-            "points": None if one.refused else one.earned,
+            "student": result.student,
+            "lab": result.lab,
+            **{check.id: check.earned for check in result.checks},
+            "points": None if result.refused else result.earned,
         }
-        for one in results
+        for result in results
     ]
     table = data_frame(rows).set_index("student")
     table["points"] = table.pop("points")  # last, even if the first row lacks a check
@@ -121,9 +121,9 @@ def points(results: Sequence[Result]) -> pd.DataFrame:
 def by_check(results: Sequence[Result]) -> pd.DataFrame:
     """Return one row per check: the mean score, and the full and zero counts."""
     found: defaultdict[tuple[str, str], list[CheckResult]] = defaultdict(list)
-    for one in results:
-        for check in one.checks:
-            found[one.lab, check.id].append(check)
+    for result in results:
+        for check in result.checks:
+            found[result.lab, check.id].append(check)
     rows = []
     for (lab, check_id), same in found.items():
         check = same[-1]
@@ -148,8 +148,8 @@ def common_failures(results: Sequence[Result], most: int = 10) -> pd.DataFrame:
     Written answers are left out, and so are checks skipped after an earlier failure.
     """
     counts: Counter[tuple[str, str, str]] = Counter()
-    for one in results:
-        counts.update({(one.lab, *failure) for failure in _failures(one)})
+    for result in results:
+        counts.update({(result.lab, *failure) for failure in _failures(result)})
     return data_frame(
         {"lab": lab, "check": check_id, "what failed": what, "students": count}
         for (lab, check_id, what), count in counts.most_common(most)
@@ -162,8 +162,8 @@ def _failures(result: Result) -> list[tuple[str, str]]:
         if check.earned >= check.points or check.is_skipped or check.group == WRITTEN:
             continue
         verdicts = [case.verdict for case in check.cases]
-        findings = [one for verdict in verdicts for one in verdict.findings]
-        claims = [one.claim for one in findings if not one.holds]
+        findings = [finding for verdict in verdicts for finding in verdict.findings]
+        claims = [finding.claim for finding in findings if not finding.holds]
         stopped = [f"not examined: {one.stopped}" for one in verdicts if one.stopped]
         whats = claims or stopped or [check.sentence]
         found += [(check.id, what) for what in whats]

@@ -34,10 +34,10 @@ def compare(
     slug = submissions[0].slug
     sources = dict[str, str]()
     teams = dict[str, set[str]]()
-    for path in dict.fromkeys(one.path for one in submissions):
-        authors = [one for one in submissions if one.path == path]
-        name = " + ".join(one.student for one in authors)
-        teams[name] = {member for one in authors for member in one.team}
+    for path in dict.fromkeys(submission.path for submission in submissions):
+        authors = [submission for submission in submissions if submission.path == path]
+        name = " + ".join(author.student for author in authors)
+        teams[name] = {member for author in authors for member in author.team}
         try:
             notebook = notebooks.notebook(notebooks.content(path))
             sources[name] = _code(notebook, given, slug)
@@ -46,14 +46,14 @@ def compare(
     stub = _normalized(_code(given, given, slug))
     normal = {name: _normalized(text) for name, text in sources.items()}
     pairs = similar(normal, stub, least)
-    pairs = [one for one in pairs if not teams[one.one] & teams[one.other]]
+    pairs = [pair for pair in pairs if not teams[pair.one] & teams[pair.other]]
     return pairs, "\n".join(_page(slug, pairs, normal, stub, sources))
 
 
 def _code(notebook: Any, given: Any, slug: str) -> str:
     """Return the code that the grader would run, helper cells included."""
     cells = restored(notebook, given, slug).code.cells
-    return "\n\n".join(one.source.strip("\n") for one in cells) + "\n"
+    return "\n\n".join(cell.source.strip("\n") for cell in cells) + "\n"
 
 
 def _normalized(source: str) -> str:

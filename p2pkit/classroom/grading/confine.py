@@ -103,7 +103,7 @@ def main(command: Sequence[str], *, trust: bool = False) -> None:
         with contextlib.suppress(OSError):  # reported as a missing layer
             restrict_paths(reads, [*writes, *map(Path, DEVICES)], [_PACKAGE.parent])
             layers.add(FOLDERS)
-    active = [one for one in ISOLATION_LAYERS if one in layers]
+    active = [layer for layer in ISOLATION_LAYERS if layer in layers]
     (place / WALLS_FILE).write_text("\n".join(active), encoding="utf-8")
     if trust or tuple(active) == ISOLATION_LAYERS:
         os.execv(command[0], list(command))

@@ -78,7 +78,7 @@ def import_table(
     """
     slug = grades[0].result.lab
     rows = _graded_rows(grades, sheet, notes)
-    if any(participant_in(sheet, one) for one in sheet.students):
+    if any(participant_in(sheet, student) for student in sheet.students):
         return _worksheet(rows, sheet, slug, notes)
     platform = _platform(sheet)
     if not platform:
@@ -105,7 +105,7 @@ def import_table(
 def _graded_rows(grades: Sequence[Grade], sheet: Roster, notes: list[str]) -> _Rows:
     """Pair each grade that has points with its student's row of the table."""
     slug = grades[0].result.lab
-    students = {one.id: one for one in sheet.students}
+    students = {student.id: student for student in sheet.students}
     graded = {one.result.student: one for one in grades if not one.result.refused}
     if absent := [id_ for id_ in graded if id_ not in students]:
         notes.append(f"import/{slug}.csv lacks {', '.join(absent)}: not in the table")
@@ -172,7 +172,7 @@ def _worksheet(rows: _Rows, sheet: Roster, slug: str, notes: list[str]) -> Table
             f" ignore its rows; set gradebook under [labs.{slug}] to the right one"
         )
     headings = _worksheet_headings(sheet, slug, notes)
-    words = [plain_word(one) for one in headings]
+    words = [plain_word(heading) for heading in headings]
     needed = MOODLE_GRADE | MOODLE_MODIFIED | MOODLE_MAXIMUM | MOODLE_COMMENTS
     filled = [n for n, word in enumerate(words) if word in needed]
     kept = sorted({0, *IdentityColumns(sheet).columns, *filled})
@@ -202,12 +202,12 @@ def _worksheet(rows: _Rows, sheet: Roster, slug: str, notes: list[str]) -> Table
 def _is_other_worksheet(rows: _Rows, sheet: Roster) -> bool:
     """Return whether a worksheet has none of the submissions' participant numbers."""
     labels = [grade.entry.label for _, grade in rows if grade.entry.is_own]
-    submitted = {one.number for one in labels if one.platform == "moodle"}
+    submitted = {label.number for label in labels if label.platform == "moodle"}
     return bool(submitted) and submitted.isdisjoint(_participants(sheet))
 
 
 def _participants(sheet: Roster) -> set[str]:
-    return {participant_in(sheet, one) for one in sheet.students}
+    return {participant_in(sheet, student) for student in sheet.students}
 
 
 def _worksheet_headings(sheet: Roster, slug: str, notes: list[str]) -> list[str]:
@@ -254,7 +254,7 @@ def _unreadable_date(table: Table) -> str:
 def _platform(sheet: Roster) -> str:
     if sheet.is_canvas:
         return "Canvas"
-    words = {plain_word(one) for one in sheet.headings}
+    words = {plain_word(heading) for heading in sheet.headings}
     if words & {plain_word(END_OF_LINE), "orgdefinedid"}:
         return "Brightspace"
     is_blackboard = any(map(COLUMNS["Blackboard"].fullmatch, sheet.headings))
@@ -285,8 +285,10 @@ def _column(
 def _assignment_names(grades: Sequence[Grade]) -> set[str]:
     """Return the names that a lab's column may have, as plain words."""
     # Blackboard's file names begin with the name of the column.
-    labels = [one.entry.label for one in grades]
-    titles = [one.text.removesuffix(login) for one in labels for login in one.logins]
+    labels = [grade.entry.label for grade in grades]
+    titles = [
+        label.text.removesuffix(login) for label in labels for login in label.logins
+    ]
     return {plain_word(name) for name in (grades[0].result.lab, *titles)}
 
 
@@ -336,14 +338,18 @@ def feedback_zip(
     receive this way are named in `notes`.
     """
     slug = grades[0].result.lab
-    platforms = [one.entry.label.platform for one in grades if one.entry.label.platform]
+    platforms = [
+        grade.entry.label.platform for grade in grades if grade.entry.label.platform
+    ]
     platform = max(platforms, key=platforms.count, default="")
     if platform == "gradescope":
         return _autograder_zip(grades, notes)
     if platform == "moodle":
         paths = _moodle_paths(grades, sheet or Roster(()))
     else:
-        paths = {one.result.student: _feedback_path(one, platform) for one in grades}
+        paths = {
+            grade.result.student: _feedback_path(grade, platform) for grade in grades
+        }
     files: dict[str, str | bytes] = {}
     left_out = []
     for student, path in paths.items():
@@ -502,12 +508,12 @@ def _results(grade: Grade) -> str:
     result = grade.result
     tests = [
         {
-            "name": f"{one.id} {one.sentence}",
-            "score": one.earned,
-            "max_score": one.points,
-            "output": "\n".join(one.failures),
+            "name": f"{check.id} {check.sentence}",
+            "score": check.earned,
+            "max_score": check.points,
+            "output": "\n".join(check.failures),
         }
-        for one in result.checks
+        for check in result.checks
     ]
     score = 0 if result.refused else result.earned
     text = "\n".join(summary(grade, checks=False))

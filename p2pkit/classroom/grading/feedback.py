@@ -79,13 +79,17 @@ def summary(grade: Grade, *, checks: bool = True) -> list[str]:
     if checks:
         lines += _lost_points(grade.result.checks)
     return [
-        f"{one[:1].upper()}{one[1:]}{'.' * (one[-1] not in '.!?')}" for one in lines
+        f"{line[:1].upper()}{line[1:]}{'.' * (line[-1] not in '.!?')}" for line in lines
     ]
 
 
 def _lost_points(checks: Sequence[CheckResult]) -> Iterator[str]:
     """Yield the checks that lost points; a written answer is among a grade's steps."""
-    lost = [one for one in checks if one.earned < one.points and one.group != WRITTEN]
+    lost = [
+        check
+        for check in checks
+        if check.earned < check.points and check.group != WRITTEN
+    ]
     for one in lost:
         if not one.is_skipped:
             why = f" ({'; '.join(one.failures[:3])})" if one.failures else ""
@@ -131,19 +135,19 @@ def _result_html(
 
 
 def _table(checks: Sequence[CheckResult], pending: Sequence[str]) -> str:
-    earned = {one.id: f"{one.earned:g}" for one in checks}
+    earned = {check.id: f"{check.earned:g}" for check in checks}
     earned |= dict.fromkeys(pending, "pending")
     link = '<a href="#check-{0}">{0}</a>'
     names = {
-        one.id: ("{}" if one.group == WRITTEN else link).format(escape(one.id))
-        for one in checks
+        check.id: ("{}" if check.group == WRITTEN else link).format(escape(check.id))
+        for check in checks
     }
     rows = [
-        f"<tr><td>{names[one.id]}</td>"
-        f"<td>{text_html(one.sentence)}</td><td>{escape(one.group)}</td>"
-        f'<td class="number">{earned[one.id]}</td>'
-        f'<td class="number">{one.points:g}</td></tr>'
-        for one in checks
+        f"<tr><td>{names[check.id]}</td>"
+        f"<td>{text_html(check.sentence)}</td><td>{escape(check.group)}</td>"
+        f'<td class="number">{earned[check.id]}</td>'
+        f'<td class="number">{check.points:g}</td></tr>'
+        for check in checks
     ]
     head = "<tr><th>check</th><th>requirement</th>"
     head += "<th>category</th><th>earned</th><th>of</th></tr>"
@@ -196,10 +200,10 @@ def _run_html(run: VisibleRun, check_count: int) -> Iterator[str]:
         return
     yield f"<p>Result: {run.summary(check_count)}.</p>"
     checks = [
-        f"check {one.id}: {one.earned:g} of {one.points:g} points"
-        for one in run.failed_checks
+        f"check {check.id}: {check.earned:g} of {check.points:g} points"
+        for check in run.failed_checks
     ]
-    errors = [f"code cell {one.cell}: {one.why}" for one in run.failures]
+    errors = [f"code cell {failure.cell}: {failure.why}" for failure in run.failures]
     yield _list([*checks, *errors])
 
 
@@ -210,7 +214,7 @@ def _cell(note: CellNote) -> str:
 
 
 def _list(items: Iterable[str]) -> str:
-    return "<ul>" + "".join(f"<li>{escape(one)}</li>" for one in items) + "</ul>"
+    return "<ul>" + "".join(f"<li>{escape(item)}</li>" for item in items) + "</ul>"
 
 
 def _limit_pictures(verdict: Verdict) -> Verdict:

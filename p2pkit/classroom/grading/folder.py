@@ -76,8 +76,8 @@ class GradesFolder:
             downloads=ledger.index.downloads | dict(downloads),
             students=tuple(sorted({*ledger.index.students, *ids})),
         )
-        for one in attempts:
-            ledger.add(one)
+        for attempt in attempts:
+            ledger.add(attempt)
         ledger.save_index(
             remarks={  # relative, since the class folder may move
                 it.removeprefix(f"{home}{os.sep}"): one
@@ -113,7 +113,7 @@ class GradesFolder:
             path = counts and self.ledger.file(counts)
             if counts and path and slug in slugs:
                 work = history.submission(student, path)
-                is_named = any(one.id in ids for one in history.attempts)
+                is_named = any(attempt.id in ids for attempt in history.attempts)
                 record = self.ledger.record(counts, work)
                 is_refused = record and needs_personal(record.result)
                 # A run that ends before `add` leaves a record without its rules.
@@ -151,7 +151,7 @@ class GradesFolder:
         attempts = (*history.attempts, *self.chooser.ignored.get((student, slug), ()))
         return structs.replace(
             grade,
-            attempts=tuple(self._describe(one, history) for one in attempts),
+            attempts=tuple(self._describe(attempt, history) for attempt in attempts),
             lapsed=tuple(lapsed),
             is_joint=is_groups_file or len({one.content for one in team if one}) <= 1,
         )
@@ -222,17 +222,20 @@ class GradesFolder:
         """Return the pairs by lab; the course's may be those of a later lab by now."""
         labs = self.settings.labs.items()
         own = {slug: lab.pairs for slug, lab in labs if lab.pairs is not None}
-        new = {one.lab: self.settings.pairs for one in self.ledger.attempts.values()}
+        new = {
+            attempt.lab: self.settings.pairs
+            for attempt in self.ledger.attempts.values()
+        }
         return new | self.ledger.index.pairs | own
 
     def spelled(self, pairs: Pairs) -> set[frozenset[str]]:
         """Return pairs with their ids as the attempts have them, whatever the case."""
-        return {frozenset(map(self.chooser.spelling, one)) for one in pairs}
+        return {frozenset(map(self.chooser.spelling, pair)) for pair in pairs}
 
     def team(self, student: str, slug: str) -> set[str]:
         """Return a student with the partners that their submission would have."""
         pairs = self.spelled(self._pairs().get(slug, ()))
-        teams = [{*one} for one in pairs if student in one]
+        teams = [{*pair} for pair in pairs if student in pair]
         attempts = (it for it in self.ledger.attempts.values() if it.lab == slug)
         if self.register.has_groups(slug) or any(it.is_group for it in attempts):
             teams.append(self.register.group_of(student, slug))

@@ -67,7 +67,7 @@ class Grade(msgspec.Struct, frozen=True):
     @property
     def without_pending(self) -> Result:
         """The result without its pending answers, which would read as 0 points."""
-        checks = (one for one in self.result.checks if one.id not in self.pending)
+        checks = (check for check in self.result.checks if check.id not in self.pending)
         return structs.replace(self.result, checks=tuple(checks))
 
 
@@ -97,7 +97,7 @@ def grade_of(
     """
     written = written or {}
     steps: list[str] = []
-    by_check = {one.check: one.points for one in rows if one.points is not None}
+    by_check = {row.check: row.points for row in rows if row.points is not None}
     total = by_check.pop("", None)
     result = _with_written(entry.record.result, written)
     result = _with_checks(result, by_check, steps)
@@ -108,7 +108,7 @@ def grade_of(
         why = f"pending: the written answers {', '.join(pending)} have no points yet"
         result = structs.replace(result, refused=why)
     policy = settings.lab(result.lab).late or settings.late
-    days = next((one.late_days for one in rows if one.late_days is not None), None)
+    days = next((row.late_days for row in rows if row.late_days is not None), None)
     if days is None:
         lateness = _lateness(entry, settings, policy.grace_minutes, steps)
     else:
@@ -189,14 +189,14 @@ def _with_checks(
     result: Result, points: Mapping[str, float], steps: list[str]
 ) -> Result:
     checks = []
-    for one in result.checks:
-        earned = points.get(one.id, one.earned)
-        if one.id in points:
-            kind = WRITTEN if one.group == WRITTEN else "check"
-            steps.append(f"{kind} {one.id} set by the teacher: {earned:g} points")
-        checks.append(structs.replace(one, earned=earned))
-    before = sum(one.earned for one in result.checks)
-    change = sum(one.earned for one in checks) - before
+    for check in result.checks:
+        earned = points.get(check.id, check.earned)
+        if check.id in points:
+            kind = WRITTEN if check.group == WRITTEN else "check"
+            steps.append(f"{kind} {check.id} set by the teacher: {earned:g} points")
+        checks.append(structs.replace(check, earned=earned))
+    before = sum(check.earned for check in result.checks)
+    change = sum(check.earned for check in checks) - before
     return structs.replace(result, checks=tuple(checks), earned=result.earned + change)
 
 

@@ -94,7 +94,7 @@ class Grader:
         except LabError as error:
             return refused_result(submission, data, str(error), self.lab.points)
         policy = self.policy
-        preload = imported(one.source for one in left.code.cells)
+        preload = imported(cell.source for cell in left.code.cells)
         preload.append(f"{LABS_PACKAGE}.{self.lab.slug}")
         closed = self.lab.all_closed
         trust = policy.trust
@@ -121,8 +121,8 @@ class Grader:
             student=submission.student,
             lab=submission.slug,
             content=notebooks.digest(data),
-            points=sum(one.points for one in checks),
-            earned=round(sum(one.earned for one in checks), 2),
+            points=sum(check.points for check in checks),
+            earned=round(sum(check.earned for check in checks), 2),
             checks=tuple(checks),
             cells=tuple(cell_notes),
             notes=tuple(notes),
@@ -342,7 +342,8 @@ def decode_verdict(data: Any, seed: int) -> Verdict:
     except (msgspec.MsgspecError, TypeError, ValueError):
         verdict = None
     if verdict is None or not all(
-        0 <= one.share <= 1 and 0 <= one.weight <= 1000 for one in verdict.findings
+        0 <= finding.share <= 1 and 0 <= finding.weight <= 1000
+        for finding in verdict.findings
     ):
         return Verdict(seed=seed, stopped="the sandbox returned an invalid verdict")
     return verdict
@@ -352,7 +353,7 @@ def structs_of(lab: Lab) -> tuple[type, ...]:
     """Return the struct classes of a lab, which answers may contain."""
     module = import_module(f"{LABS_PACKAGE}.{lab.slug}")
     kinds = [one for one in vars(module).values() if isinstance(one, type)]
-    return tuple(one for one in kinds if issubclass(one, msgspec.Struct))
+    return tuple(kind for kind in kinds if issubclass(kind, msgspec.Struct))
 
 
 # A digest of the p2pkit code that grades depend on.
@@ -385,14 +386,14 @@ def lab_digest(slug: str, root: Path = ROOT) -> bytes:
 def shared_digest(root: Path = ROOT) -> bytes:
     """Return the digest of the grading code shared by all labs; takes about 15 ms."""
     names = [*UNGRADED_PACKAGES, *(os.path.join(LABS, slug) for slug in slugs())]
-    excluded = {os.path.join(root, one) for one in names}
+    excluded = {os.path.join(root, name) for name in names}
     return _digest_files(_python_files(str(root), excluded), root)
 
 
 def _python_files(folder: str, excluded: set[str]) -> Iterator[str]:
     """Yield the Python files under a folder, except the excluded paths."""
     for here, folders, files in os.walk(folder):
-        inner = (os.path.join(here, one) for one in sorted(files))
+        inner = (os.path.join(here, file) for file in sorted(files))
         yield from (
             one
             for one in inner
@@ -450,8 +451,11 @@ def dry_run(
     else:
         kept = []
         reports = []
-    titles = {one.number: one.title for one in cells}
-    notes = [_note(one, titles.get(one.cell, f"cell {one.cell}")) for one in reports]
+    titles = {cell.number: cell.title for cell in cells}
+    notes = [
+        _note(report, titles.get(report.cell, f"cell {report.cell}"))
+        for report in reports
+    ]
     shown = [one for one in [*notes, *fatal] if one.problem or one.printed]
     return kept, sorted(shown, key=lambda one: one.cell)
 

@@ -49,7 +49,7 @@ class KernelLoader:
         self, check: Check, code: Code, ticket: str
     ) -> Check | None:
         """Return a prerequisite that earns nothing; unchanged code runs once."""
-        for first in (self.lab[one] for one in check.needs):
+        for first in (self.lab[need] for need in check.needs):
             if self._unmet_prerequisite(first, code, ticket):
                 return first
             cells, share = self._last.get(first.id, (None, 0.0))
@@ -63,7 +63,7 @@ class KernelLoader:
     def _run(self, check: Check, case: Case, code: Code) -> Reply:
         package = f"{LABS_PACKAGE}.{self.lab.slug}"
         cells = _cells_for(check, code)
-        preload = [*imported(one.source for one in code.cells), package]
+        preload = [*imported(cell.source for cell in code.cells), package]
         needed = CellChooser(code).statements_for(check)
         request = Request(package, check.id, case, cells, needed)
         reply = run_check(request, preload, self.lab.all_closed)
@@ -87,4 +87,4 @@ def _outdated_notes(check: Check, code: Code) -> Iterator[str]:
 
 def _cells_for(check: Check, code: Code) -> list[Cell]:
     numbers = CellChooser(code).for_check(check, None)
-    return [one for one in code.cells if one.number in numbers]
+    return [cell for cell in code.cells if cell.number in numbers]

@@ -81,7 +81,7 @@ class Ledger:
     @property
     def students(self) -> set[str]:
         """Everyone who was ever on the roster, in a pair, or given an attempt."""
-        teams = [one.students for one in self.attempts.values()]
+        teams = [attempt.students for attempt in self.attempts.values()]
         teams += [pair for pairs in self.index.pairs.values() for pair in pairs]
         return set(self.index.students).union(*teams)
 
@@ -109,8 +109,8 @@ class Ledger:
         for path, record in self._migrated.items():
             replace_file(path, encode_result(record))
         if self._migrated:
-            for one in self.attempts.values():
-                self._write(one)
+            for attempt in self.attempts.values():
+                self._write(attempt)
         self._migrated = {}
         self.index = structs.replace(self.index, version=VERSION, **changes)
         data = msgspec.json.encode(self.index, order="sorted")
@@ -157,7 +157,7 @@ class Ledger:
 
     def orphans(self) -> list[Path]:
         """Return the stored notebooks whose attempt is missing."""
-        known = {self._copy(one) for one in self.attempts.values()}
+        known = {self._copy(attempt) for attempt in self.attempts.values()}
         return sorted({*self.folder.glob("files/[!.]*.ipynb")} - known)
 
     def _read_attempts(self) -> None:

@@ -41,16 +41,16 @@ def without_experiments(code: Code, lab: Lab) -> Code:
     """Reduce the added cells to the statements that the lab's exercises depend on."""
     program = _program(code.cells)
     examined = _examined(lab)
-    own = {one.number for one in code.cells} - code.added
+    own = {cell.number for cell in code.cells} - code.added
     kept = set(program.slice(examined, whole=own))
     for within in set(code.before.values()):
         kept.update(program.slice(examined, within))
-    in_order = [one for one in program.statements if one in kept]
+    in_order = [statement for statement in program.statements if statement in kept]
     cells = [
-        Cell(one.number, one.title, program.text(one.number, in_order))
-        if one.number in code.added
-        else one
-        for one in code.cells
+        Cell(cell.number, cell.title, program.text(cell.number, in_order))
+        if cell.number in code.added
+        else cell
+        for cell in code.cells
     ]
     return msgspec.structs.replace(code, cells=[x for x in cells if x.source.strip()])
 
@@ -65,7 +65,11 @@ def code_of_history(history: Sequence[str], lab: Lab) -> tuple[Code, list[str]]:
     pieces = {n: code_cell_of(f"In [{n}]", text) for n, text in enumerate(history)}
     cells = [Cell(n, one.grade_id, one.source) for n, one in pieces.items()]
     program = _program(cells)
-    last = {name: one.cell for one in program.statements for name in one.binds}
+    last = {
+        name: statement.cell
+        for statement in program.statements
+        for name in statement.binds
+    }
     broken = {
         name: number
         for number, piece in pieces.items()
@@ -85,7 +89,11 @@ def _without_definitions(cells: list[Cell], names: Collection[str]) -> list[Cell
     if not names:
         return cells
     program = _program(cells)
-    kept = [one for one in program.statements if one.binds.isdisjoint(names)]
+    kept = [
+        statement
+        for statement in program.statements
+        if statement.binds.isdisjoint(names)
+    ]
     return [Cell(it.number, it.title, program.text(it.number, kept)) for it in cells]
 
 
@@ -100,7 +108,9 @@ class CellChooser:
     def _for_name(self, name: str, within: Within) -> list[int]:
         """Return the cells that a node must run to define a name."""
         kept = self._slice(name, within)
-        return self._program.cells_of(kept) or [one.number for one in self._code.cells]
+        return self._program.cells_of(kept) or [
+            cell.number for cell in self._code.cells
+        ]
 
     def _slice(self, name: str, within: Within) -> list[Statement]:
         """Return the statements that define a name.
@@ -133,10 +143,12 @@ class CellChooser:
 
         There is no second try: two values would be two guesses.
         """
-        numbers = [one.number for one in self._code.cells]
+        numbers = [cell.number for cell in self._code.cells]
         above = self._code.before.get(check.id, frozenset())
-        if above and all(self._program.assigns(one, above) for one in check.answers):
-            return [one for one in numbers if one in above]
+        if above and all(
+            self._program.assigns(answer, above) for answer in check.answers
+        ):
+            return [number for number in numbers if number in above]
         return numbers
 
     def for_check(self, check: Check, within: Within) -> Collection[int]:
@@ -147,7 +159,7 @@ class CellChooser:
 
 
 def _program(cells: Sequence[Cell]) -> Program:
-    return Program({one.number: one.source for one in cells})
+    return Program({cell.number: cell.source for cell in cells})
 
 
 def _examined(lab: Lab) -> set[str]:

@@ -162,8 +162,8 @@ def upgraded(
 def _by_download(sightings: list[_Old]) -> Iterator[list[_Old]]:
     """Group sightings by download; its hash was only that of the names in it."""
     by_names = defaultdict(list)
-    for one in sightings:
-        by_names[one.seen.download, one.fields.download_s].append(one)
+    for sighting in sightings:
+        by_names[sighting.seen.download, sighting.fields.download_s].append(sighting)
     for files in by_names.values():
         entries = {(it.attempt.lab, it.seen.label.entry) for it in files}
         dated = {(it.attempt.lab, it.seen.label.entry, it.seen.dated) for it in files}

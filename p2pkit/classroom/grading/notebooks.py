@@ -182,8 +182,8 @@ def _limit_depth(value: Any, most: int) -> None:
         raise RecursionError
     if type(value) in (dict, list):
         children = value.values() if type(value) is dict else value
-        for one in children:
-            _limit_depth(one, most - 1)
+        for child in children:
+            _limit_depth(child, most - 1)
 
 
 def is_unicode(data: bytes) -> bool:
@@ -206,7 +206,7 @@ def _strip_outputs(raw: Any) -> None:
         if type(marks) is dict and "tags" in marks:
             # An invalid tag would fail the whole notebook.
             tags = marks["tags"] if type(marks["tags"]) is list else []
-            unique = dict.fromkeys(one for one in tags if type(one) is str)
+            unique = dict.fromkeys(tag for tag in tags if type(tag) is str)
             marks["tags"] = [one for one in unique if one and "," not in one]
 
 

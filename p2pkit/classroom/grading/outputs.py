@@ -63,7 +63,7 @@ class Outputs:
         begun = {
             slug for _, slug in self.folder.histories
         } | self.folder.chooser.open_labs
-        self._write_term([one for one in grades if one.result.lab in begun])
+        self._write_term([grade for grade in grades if grade.result.lab in begun])
         for slug in in_order({one.result.lab for one in listed}):
             of_lab = [one for one in listed if one.result.lab == slug]
             pages = {one.result.student: self._page(one) for one in of_lab}
@@ -105,7 +105,7 @@ class Outputs:
         if not (self.roster and sheet and sheet.headings):
             return
         enrolled = {*self.roster.ids, *sheet.ids}  # the report names the others
-        rows = [one for one in grades if one.result.student in enrolled]
+        rows = [grade for grade in grades if grade.result.student in enrolled]
         if not rows:
             return
         column = self.folder.settings.lab(slug).grade_column
@@ -121,8 +121,8 @@ class Outputs:
         ledger = self.folder.ledger
         if slug not in course.slugs:
             return
-        attempts = [ledger.attempts.get(one.entry.attempt) for one in grades]
-        files = [ledger.file(one) if one else None for one in attempts]
+        attempts = [ledger.attempts.get(grade.entry.attempt) for grade in grades]
+        files = [ledger.file(attempt) if attempt else None for attempt in attempts]
         page = review_html(course.source(slug), list(zip(grades, files, strict=True)))
         self._write(f"review/{slug}.html", page.encode())
         self._write(f"review/{slug}.json", review_json(grades))
@@ -165,4 +165,4 @@ class Outputs:
 
 
 def _listed(grades: Sequence[Grade]) -> list[Grade]:
-    return [one for one in grades if one.result.refused not in UNGRADED]
+    return [grade for grade in grades if grade.result.refused not in UNGRADED]

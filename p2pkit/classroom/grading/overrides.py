@@ -154,7 +154,7 @@ def sheets_in(path: Path, slugs: Sequence[str]) -> list[Sheet]:
 
 
 def _columns(headings: Sequence[str]) -> list[str]:
-    return [HEADINGS.get(plain_word(one), "") for one in headings]
+    return [HEADINGS.get(plain_word(heading), "") for heading in headings]
 
 
 def _sheet(number: int, where: str, rows: Rows) -> Sheet | None:

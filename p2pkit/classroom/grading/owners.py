@@ -49,16 +49,18 @@ class Owners:
         # As they are stored, by lab and by the name of the group or the submitter
         self._teams: dict[tuple[str, str], tuple[str, ...]] = {}
         self._owners: dict[tuple[str, str], tuple[str, ...]] = {}
-        for one in sorted(attempts, key=lambda it: it.sightings, reverse=True):
-            self._labs_of_row[register.unbound_row(one.label, one.lab)].add(one.lab)
-            self._labels[one.lab].append(one.label)
-            is_roster_group = one.is_group and not register.has_groups(one.lab)
-            if is_roster_group and assignments.accepted(one):
-                self._teams[_group(one)] = one.students
-            if one.is_own and not _is_inferred(one):
-                self._owners[one.lab, one.label.text] = one.students
+        for attempt in sorted(attempts, key=lambda it: it.sightings, reverse=True):
+            self._labs_of_row[register.unbound_row(attempt.label, attempt.lab)].add(
+                attempt.lab
+            )
+            self._labels[attempt.lab].append(attempt.label)
+            is_roster_group = attempt.is_group and not register.has_groups(attempt.lab)
+            if is_roster_group and assignments.accepted(attempt):
+                self._teams[_group(attempt)] = attempt.students
+            if attempt.is_own and not _is_inferred(attempt):
+                self._owners[attempt.lab, attempt.label.text] = attempt.students
         # Blackboard's "Lab_jo_k" alone reads as "k"; others show where the title ends.
-        labels = [seen.label for one in attempts for seen in one.sightings]
+        labels = [seen.label for attempt in attempts for seen in attempt.sightings]
         labels = sorted((it for it in labels if it.logins), key=titles)
         self._logins = {it.text: it.logins[-1:] for it in reversed(labels)}
 
@@ -155,7 +157,9 @@ def _unassigned(attempt: Attempt) -> Attempt:
 
 def _is_inferred(attempt: Attempt) -> bool:
     """Return whether an attempt's id is the one that its label gives with no roster."""
-    if logins := {(it,) for one in attempt.sightings for it in one.label.logins}:
+    if logins := {
+        (it,) for sighting in attempt.sightings for it in sighting.label.logins
+    }:
         return attempt.students in logins
     with suppress(Unassigned):
         return (*Register().students(attempt.label, attempt.lab),) == attempt.students

@@ -218,11 +218,16 @@ def _gradescope(path: Path, entries: Sequence[Path]) -> Iterator[tuple[Path, Lab
                     Label(
                         "gradescope",
                         entry.name,
-                        " and ".join(one.get(":name", "") for one in submitters),
+                        " and ".join(
+                            submitter.get(":name", "") for submitter in submitters
+                        ),
                         entry.name.removeprefix("submission_"),
                         people=tuple(
-                            (str(one.get(":sid", "")), str(one.get(":email", "")))
-                            for one in submitters
+                            (
+                                str(submitter.get(":sid", "")),
+                                str(submitter.get(":email", "")),
+                            )
+                            for submitter in submitters
                         ),
                         when=str(data[entry.name].get(":created_at", "")),
                         entry=entry.name,

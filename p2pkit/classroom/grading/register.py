@@ -95,16 +95,16 @@ class Register:
         self._times: dict[tuple[str, str], str] = {}
         if roster:
             for slug, table in {"": roster, **self.sheets}.items():
-                for one in table.students:
-                    for key in self._keys(table, one):
-                        self._index[key].add(one.id)
-                    if number := participant_in(table, one):
-                        self._index[f"moodle {slug}", number].add(one.id)
-                    if group := table.cell(one, GROUPS):
-                        self._groups[slug].setdefault(group, set()).add(one.id)
-                    is_absent = NO_SUBMISSION.match(table.cell(one, STATUS))
-                    when = "-" if is_absent else table.cell(one, SUBMITTED)
-                    self._times[slug, one.id] = when
+                for student in table.students:
+                    for key in self._keys(table, student):
+                        self._index[key].add(student.id)
+                    if number := participant_in(table, student):
+                        self._index[f"moodle {slug}", number].add(student.id)
+                    if group := table.cell(student, GROUPS):
+                        self._groups[slug].setdefault(group, set()).add(student.id)
+                    is_absent = NO_SUBMISSION.match(table.cell(student, STATUS))
+                    when = "-" if is_absent else table.cell(student, SUBMITTED)
+                    self._times[slug, student.id] = when
         self._kinds = {kind for kind, _ in self._index}
         self._listed = {key.rpartition("/")[2] for key in self.names} | {*self.names}
 
@@ -149,7 +149,7 @@ class Register:
     def group_of(self, student: str, slug: str) -> set[str]:
         """Return the members of a student's group in a lab's table, or the roster."""
         groups = self._groups.get(slug) or self._groups[""]
-        return {it for one in groups.values() if student in one for it in one}
+        return {it for group in groups.values() if student in group for it in group}
 
     def assignments(self, label: Label) -> set[str]:
         """Return the labs whose own worksheet has a Moodle label's name and number."""
@@ -174,12 +174,12 @@ class Register:
 
     def unused_rows(self, labels: Iterable[tuple[Label, str]]) -> list[str]:
         """Return the keys in the table of names that apply to no label and lab."""
-        return sorted(self.names.keys() - {self._row(*one) for one in labels})
+        return sorted(self.names.keys() - {self._row(*label) for label in labels})
 
     def _row(self, label: Label, slug: str) -> str:
         keys = _row_keys(label)
-        keys = [*(f"{key_of(slug)}/{one}" for one in keys), *keys]
-        return next((one for one in keys if one in self.names), "")
+        keys = [*(f"{key_of(slug)}/{key}" for key in keys), *keys]
+        return next((key for key in keys if key in self.names), "")
 
     def time_of(self, label: Label, students: Sequence[str], slug: str) -> str | None:
         """Return the time of a Moodle submission in this lab's worksheet.
@@ -197,7 +197,7 @@ class Register:
         if label.platform != "moodle" or not is_theirs:
             return None
         table = slug if slug in self.sheets else ""
-        cells = {self._times.get((table, one), "") for one in students}
+        cells = {self._times.get((table, student), "") for student in students}
         if times := cells - {"", "-"}:  # if they differ, one is another group's
             return times.pop() if len(times) == 1 else None
         return "" if "-" in cells else None
@@ -215,9 +215,9 @@ class Register:
         table = slug if slug in self.sheets else ""
         times = self._times.items()
         found = {it for (of, it), when in times if of == table and when.strip("-")}
-        for one in labels:  # the table of names may give an upload to someone else
-            groups = self._groups_named(one, slug).values()
-            found -= self._owner(one, slug).union(*groups)
+        for label in labels:  # the table of names may give an upload to someone else
+            groups = self._groups_named(label, slug).values()
+            found -= self._owner(label, slug).union(*groups)
         return found
 
     def _numbered(self, label: Label, slug: str) -> set[str]:
@@ -372,7 +372,7 @@ class _NamesTable:
         )
         readings = tables_in(path)
         is_workbook = path.read_bytes().startswith(WORKBOOK)
-        if is_workbook and sum(self._score(one)[0] > 0 for one in readings) > 1:
+        if is_workbook and sum(self._score(reading)[0] > 0 for reading in readings) > 1:
             reason = f"{path} has names and ids on several sheets: put them all on one"
             raise LabError(reason)
         self._rows = max(readings, key=self._score, default=[])
@@ -382,7 +382,7 @@ class _NamesTable:
         """Yield the number and the cells of each assignment, with its label first."""
         headings = self._headings
         title_rows = self._rows.index(headings) if headings else 0
-        is_id_column = [plain_word(one) in ID_HEADINGS for one in headings[:2]]
+        is_id_column = [plain_word(heading) in ID_HEADINGS for heading in headings[:2]]
         is_swapped = is_id_column == [True, False]
         for number, row in enumerate(self._rows, start=1):
             is_title = number <= title_rows and not any(map(self._is_id, row[1:]))
@@ -433,7 +433,7 @@ class _NamesTable:
 def _row_keys(label: Label) -> list[str]:
     """Return a label's possible keys in a table of names, the most specific first."""
     texts = (label.entry, label.entry.removesuffix(".ipynb"), label.text, label.name)
-    return [key_of(one) for one in texts if one]
+    return [key_of(text) for text in texts if text]
 
 
 def _words(name: str) -> list[str]:

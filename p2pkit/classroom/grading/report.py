@@ -53,11 +53,11 @@ def report_on(
     attempts = folder.ledger.attempts
     report = Report([*chooser.assignments.questions])
     report.information += sorted(
-        {it for one in grades for it in one.entry.record.caveats}
+        {it for grade in grades for it in grade.entry.record.caveats}
     )
-    labs = {one.lab for one in attempts.values() if not one.students}
+    labs = {attempt.lab for attempt in attempts.values() if not attempt.students}
     labs |= {slug for _, slug in chooser.ignored}
-    for slug in in_order(labs | {one.result.lab for one in grades}):
+    for slug in in_order(labs | {grade.result.lab for grade in grades}):
         lab = _LabReport(folder, slug, grades)
         report.decisions += lab.decisions(rules.get(slug))
         report.information += lab.information()
@@ -87,7 +87,7 @@ class _LabReport:
         self.slug = slug
         self.settings = folder.settings.lab(slug)
         self.grades = {
-            one.result.student: one for one in grades if one.result.lab == slug
+            grade.result.student: grade for grade in grades if grade.result.lab == slug
         }
         # Only these students are in a new download or worksheet
         roster = folder.register.roster
@@ -102,7 +102,7 @@ class _LabReport:
         ]
 
     def decisions(self, rules: str | None) -> Iterator[str]:
-        has_times = any(one.entry.time for one in self.grades.values())
+        has_times = any(grade.entry.time for grade in self.grades.values())
         if self.has_penalty and has_times and not self.settings.due:
             yield (
                 f"{self.slug}: no due date, so no penalty for students without an "
@@ -185,7 +185,9 @@ class _LabReport:
             "no grade, since their attempts are ignored under [attempts]: {}": [
                 one for one in ignored if one not in grades
             ],
-            "not on the roster: {}": [one for one in grades if ids and one not in ids],
+            "not on the roster: {}": [
+                grade for grade in grades if ids and grade not in ids
+            ],
         }
 
     def _lines(self, lists: _Lists) -> Iterator[str]:
@@ -240,8 +242,8 @@ class _LabReport:
     def _attempt_ids(self, student: str) -> str:
         history = self.folder.histories.get((student, self.slug), NO_HISTORY)
         ids = [
-            f"{one.id} counts now" if one == history.counts else one.id
-            for one in history.attempts
+            f"{attempt.id} counts now" if attempt == history.counts else attempt.id
+            for attempt in history.attempts
         ]
         return f" (attempts: {', '.join(ids)})" if ids else ""
 
@@ -292,9 +294,9 @@ def _failures(results: Sequence[Result]) -> _Lists:
         "without that edit; grade them again with the --course that you released "
         "from, or enter their final points": _with_note(results, LOST_CUT),
         "a check itself raised an error for {}; see their feedback pages": [
-            one.student
-            for one in results
-            if any(" itself failed: " in note for note in one.notes)
+            result.student
+            for result in results
+            if any(" itself failed: " in note for note in result.notes)
         ],
     }
 
@@ -304,20 +306,20 @@ def _with_note(results: Iterable[Result], start: str) -> list[str]:
 
 
 def _signs_of_a_changed_lab(results: Sequence[Result]) -> _Lists:
-    checks = [it for one in results for it in one.checks]
+    checks = [it for result in results for it in result.checks]
     unearned = {it.id for it in checks if it.points}
     unearned -= {it.id for it in checks if it.earned}
-    has_several = len({one.content for one in results if one.checks}) > 1
+    has_several = len({result.content for result in results if result.checks}) > 1
     return {
         "nobody earned points for the checks {}; run p2pkit labs verify, and compare "
         "the lab with the handout": sorted(unearned) if has_several else [],
         "graded with today's checks and points, although their notebooks show others: "
         "{}": _with_note(results, OTHER_POINTS),
         "an exercise cell is missing for {}; they may have an earlier release": [
-            one.student
-            for one in results
-            if one.earned < one.points
-            and any(note.endswith("it is an exercise") for note in one.notes)
+            result.student
+            for result in results
+            if result.earned < result.points
+            and any(note.endswith("it is an exercise") for note in result.notes)
         ],
     }
 
@@ -344,7 +346,7 @@ def _unmatched_entries(folder: GradesFolder) -> Iterator[str]:
         )
     if unknown := sorted(folder.settings.attempts.keys() - ledger.attempts.keys()):
         yield f"[attempts] names unknown ids: {', '.join(unknown)}"
-    labels = ((one.label, one.lab) for one in folder.chooser.attempts)
+    labels = ((attempt.label, attempt.lab) for attempt in folder.chooser.attempts)
     if unused := folder.register.unused_rows(labels):
         yield f"--names applies to no work for: {'; '.join(unused)}"
 
@@ -355,7 +357,7 @@ def _without_roster(folder: GradesFolder) -> Iterator[str]:
         return
     chooser = folder.chooser
     submitters = {
-        chooser.spelling(it) for one in chooser.attempts for it in one.students
+        chooser.spelling(it) for attempt in chooser.attempts for it in attempt.students
     }
     known = {student.casefold() for student, _ in folder.histories}
     for slug in sorted({slug for _, slug in folder.histories}):
@@ -379,7 +381,9 @@ def _unconfirmed_groups(folder: GradesFolder) -> Iterator[str]:
     """Yield the labs whose groups are from a table that another lab may change."""
     register = folder.register
     settings = folder.settings
-    counting = [one.counts for one in folder.histories.values() if one.counts]
+    counting = [
+        history.counts for history in folder.histories.values() if history.counts
+    ]
     labs = in_order({one.lab for one in counting if one.is_group})
     by_roster = [slug for slug in labs if not register.has_groups(slug)]
     is_borrowed = any(map(register.borrows_worksheet, by_roster))
@@ -389,7 +393,7 @@ def _unconfirmed_groups(folder: GradesFolder) -> Iterator[str]:
             "read, which may be another lab's; to confirm or change them, set each "
             "lab's gradebook to a table with its groups"
         )
-    tables = [settings.roster, *(one.gradebook for one in settings.labs.values())]
+    tables = [settings.roster, *(lab.gradebook for lab in settings.labs.values())]
     paths = [path.resolve() for path in tables if path]
     for slug in filter(register.has_groups, labs):
         path = settings.lab(slug).gradebook

@@ -149,7 +149,7 @@ def _find_unmarked(
 
 
 def _with_same_text(source: str, places: list[_Cell]) -> _Cell | None:
-    same = (one for one in places if one.cell.source.strip() == source.strip())
+    same = (place for place in places if place.cell.source.strip() == source.strip())
     return next(same, None)
 
 
@@ -185,8 +185,8 @@ def _restore_types(
 def _require_lab(places: list[_Cell], originals: _Originals, slug: str) -> None:
     """Reject a notebook of another lab; cell names alone are not unique to a lab."""
     answers = {name for name, (_, mark) in originals.items() if mark.solution}
-    found = answers & {one.name for one in places}
-    labs = set(LAB_NAME.findall("\n".join(one.cell.source for one in places)))
+    found = answers & {place.name for place in places}
+    labs = set(LAB_NAME.findall("\n".join(place.cell.source for place in places)))
     enough = 1 if slug in labs else MIN_SHARE * len(answers)
     if len(found) < enough or (labs and slug not in labs):
         reason = f"not a notebook of {slug}: the lab's exercise cells are missing"
@@ -267,17 +267,17 @@ def _code(
     places: list[_Cell], originals: _Originals, slug: str, notes: list[str]
 ) -> Code:
     """Return the code that counts: the lab's setup cells, then the student's."""
-    code = [one for one in places if one.cell.cell_type == "code"]
+    code = [place for place in places if place.cell.cell_type == "code"]
     cells, before = _python_cells(code, notes)
     added = frozenset(one.number for one in code if one.mark is None) & set(cells)
     unwritten = _unwritten_names(code, cells, originals)
     whole = Code([*cells.values()], before, added, unwritten)
     needed = without_experiments(whole, find(slug))
-    for one in needed.cells:
-        names = ", ".join(sorted(names_in(one.source) & unwritten))
-        if names and one.number in added:
+    for cell in needed.cells:
+        names = ", ".join(sorted(names_in(cell.source) & unwritten))
+        if names and cell.number in added:
             notes.append(
-                f"{one.title} defines {names} outside its exercise cell; it counts"
+                f"{cell.title} defines {names} outside its exercise cell; it counts"
             )
     return needed
 

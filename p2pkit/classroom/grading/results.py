@@ -42,13 +42,15 @@ class CheckResult(msgspec.Struct, frozen=True):
     @property
     def is_skipped(self) -> bool:
         """Whether it did not run, because a check that it needs earned nothing."""
-        return any(one.verdict.stopped.endswith(SKIPPED_SUFFIX) for one in self.cases)
+        return any(case.verdict.stopped.endswith(SKIPPED_SUFFIX) for case in self.cases)
 
     @property
     def failures(self) -> list[str]:
         """The failed properties, without values or errors that leak a hidden case."""
-        findings = (one for case in self.cases for one in case.verdict.findings)
-        found = [f"not met: {one.claim}" for one in findings if not one.holds]
+        findings = (finding for case in self.cases for finding in case.verdict.findings)
+        found = [
+            f"not met: {finding.claim}" for finding in findings if not finding.holds
+        ]
         found += [one.verdict.stopped for one in self.cases if not one.hidden]
         return list(dict.fromkeys(filter(None, found)))
 

@@ -76,8 +76,8 @@ class Settings(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         """Return when a lab is due for a student, or for a team: its latest date."""
         lab = self.lab(slug)
         extensions = {it.casefold(): one for it, one in lab.extensions.items()}
-        dates = [extensions.get(one.casefold(), lab.due) for one in students]
-        known = [self.local(one) for one in dates if one]
+        dates = [extensions.get(student.casefold(), lab.due) for student in students]
+        known = [self.local(date) for date in dates if date]
         return max(known, default=None) if all(dates) else None  # none is the latest
 
     def local(self, when: datetime) -> datetime:
@@ -101,7 +101,9 @@ class Settings(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
                 raise LabError(reason)
         for slug in slugs:
             lab = self.lab(slug)
-            if len({one.casefold() for one in lab.extensions}) < len(lab.extensions):
+            if len({extension.casefold() for extension in lab.extensions}) < len(
+                lab.extensions
+            ):
                 reason = f"the extensions of {slug} name a student twice: remove one"
                 raise LabError(reason)
             paired = [one for pair in lab.pairs or () for one in pair]

@@ -132,12 +132,14 @@ class Program:
 
     def cells_of(self, statements: Iterable[Statement]) -> list[int]:
         """Return the numbers of the cells that contain these statements."""
-        return sorted({one.cell for one in statements})
+        return sorted({statement.cell for statement in statements})
 
     def assigns(self, name: str, within: Collection[int]) -> bool:
         """Return whether some cells give a name a value other than a stub's None."""
         writers = (self.statements[index] for index in self._writers.get(name, ()))
-        return any(one.cell in within and not _is_stub(one.node) for one in writers)
+        return any(
+            writer.cell in within and not _is_stub(writer.node) for writer in writers
+        )
 
     def outdated_classes(self) -> dict[str, str]:
         r"""Return the classes that were built on an old definition, with its name.
@@ -166,9 +168,9 @@ class Program:
     def text(self, cell: int, statements: Iterable[Statement]) -> str:
         """Return a cell with only some of its statements, each on its own lines."""
         left = [b""] * len(self._lines[cell])
-        for one in statements:
-            if one.cell == cell:
-                for number, part in self._parts(cell, one.node):
+        for statement in statements:
+            if statement.cell == cell:
+                for number, part in self._parts(cell, statement.node):
                     left[number] += b"; " + part if left[number] else part
         return b"\n".join(left).rstrip(b"\n").decode()
 
@@ -222,24 +224,30 @@ class Program:
         """Add what statements modify in place: directly, by an alias, or by a call."""
         modules = {
             name
-            for one in self.statements
-            for part in _executed_nodes(one.node)
+            for statement in self.statements
+            for part in _executed_nodes(statement.node)
             if isinstance(part, IMPORTS)
             for name in _bound_names(part)
         }
         defined: dict[str, list[Statement]] = defaultdict(list)
         aliases: dict[str, set[str]] = defaultdict(set)
-        for one in self.statements:
-            _add_effects(one, modules)
-            if one.writes_later or one.reads_later or one.modifies_arguments:
-                for name in one.writes:
-                    defined[name].append(one)
+        for statement in self.statements:
+            _add_effects(statement, modules)
+            if (
+                statement.writes_later
+                or statement.reads_later
+                or statement.modifies_arguments
+            ):
+                for name in statement.writes:
+                    defined[name].append(statement)
             changed: set[str] = set()
-            for part in _executed_nodes(one.node):
+            for part in _executed_nodes(statement.node):
                 changed |= _modified(part, modules) | _modified_by_call(part, defined)
                 for alias, original in _aliased(part):
                     aliases[alias] |= {original, *aliases.get(original, ())}
-            one.writes |= changed.union(*(aliases.get(name, ()) for name in changed))
+            statement.writes |= changed.union(
+                *(aliases.get(name, ()) for name in changed)
+            )
 
 
 def imported(sources: Iterable[str]) -> list[str]:
@@ -314,7 +322,7 @@ def _modified_by_call(
     arguments: list[ast.expr] = []
     if isinstance(node, ast.Call):
         todo = _root(node.func)
-        arguments = [*node.args, *(one.value for one in node.keywords)]
+        arguments = [*node.args, *(keyword.value for keyword in node.keywords)]
     todo = todo.union(*map(_root, getattr(node, "decorator_list", ())))
     changed = set[str]()
     seen = set(todo)
@@ -340,7 +348,7 @@ def _aliased(node: ast.AST) -> Iterator[tuple[str, str]]:
             originals = _root(value)
         case _:
             return
-    yield from ((alias, one) for alias in _names(target) for one in originals)
+    yield from ((alias, original) for alias in _names(target) for original in originals)
 
 
 def _root(node: ast.AST) -> set[str]:
@@ -360,11 +368,11 @@ def _bound_names(node: ast.AST) -> set[str]:
     """Return the names that a statement binds unconditionally."""
     match node:
         case ast.ImportFrom(names=names):
-            return {one.asname or one.name for one in names}
+            return {name.asname or name.name for name in names}
         case ast.Import(names=names):
-            return {(one.asname or one.name).partition(".")[0] for one in names}
+            return {(name.asname or name.name).partition(".")[0] for name in names}
         case ast.Assign(targets=targets):
-            return {one.id for one in targets if isinstance(one, ast.Name)}
+            return {target.id for target in targets if isinstance(target, ast.Name)}
         case ast.FunctionDef() | ast.AsyncFunctionDef() | ast.ClassDef():
             return {node.name}
     return set()

@@ -67,7 +67,7 @@ def grades_table(grades: Sequence[Grade], roster: Roster | None = None) -> Table
 def _with_nbval(table: Table, grades: Sequence[Grade]) -> Table:
     """Add a last column with the result of each nbval run, if there is any."""
     column = ["nbval"]
-    for record in (one.entry.record for one in grades):
+    for record in (grade.entry.record for grade in grades):
         run = record.visible
         column.append(run.summary(len(record.result.checks)) if run else "")
     if not any(column[1:]):
@@ -191,7 +191,9 @@ class IdentityColumns:
             n for n, one in enumerate(headings) if plain_word(one) in IDENTITY_HEADINGS
         ]
         self.headings = [headings[n] for n in self.columns]
-        self._rows = {one.id: one.row for one in roster.students} if roster else {}
+        self._rows = (
+            {student.id: student.row for student in roster.students} if roster else {}
+        )
 
     def cells(self, student: str) -> list[str]:
         """Return a student's cells; empty ones for an id that is not on the roster."""
@@ -207,21 +209,21 @@ def _points(one: Result) -> str:
 def junit_xml(results: Iterable[Result]) -> bytes:
     """Return the grades as JUnit XML: a suite per submission, a case per check."""
     root = ElementTree.Element("testsuites")
-    for one in results:
-        failed = sum(check.earned < check.points for check in one.checks)
+    for result in results:
+        failed = sum(check.earned < check.points for check in result.checks)
         suite = ElementTree.SubElement(
             root,
             "testsuite",
-            name=f"{one.lab}.{one.student}",
-            tests=str(len(one.checks) or 1),
+            name=f"{result.lab}.{result.student}",
+            tests=str(len(result.checks) or 1),
             failures=str(failed),
-            errors=str(int(bool(one.refused))),
+            errors=str(int(bool(result.refused))),
         )
-        if one.refused:
+        if result.refused:
             case = ElementTree.SubElement(suite, "testcase", name="submission")
-            ElementTree.SubElement(case, "error", message=_xml(one.refused))
-        for check in one.checks:
-            _add_case(suite, check, one)
+            ElementTree.SubElement(case, "error", message=_xml(result.refused))
+        for check in result.checks:
+            _add_case(suite, check, result)
     ElementTree.indent(root, " ")
     text: bytes = ElementTree.tostring(root, "utf-8", xml_declaration=True)
     return text + b"\n"

@@ -275,7 +275,7 @@ class Collection:
 
     def _labels(self, entries: Sequence[Path]) -> dict[Path, Label]:
         labels = labels_of(entries, self.platform, ilias=True)
-        ilias = [one for one in labels.values() if one.platform == "ilias"]
+        ilias = [label for label in labels.values() if label.platform == "ilias"]
         if self.platform or not ilias:
             return labels
         is_in_ilias_folder = ILIAS_FOLDER.fullmatch(entries[0].absolute().parent.name)
@@ -286,7 +286,7 @@ class Collection:
     def _scan(self, folder: Path, entries: Sequence[Path], depth: int) -> None:
         """Read a folder whose entries were named by a platform or by the teacher."""
         labels = self._labels(entries)
-        rest = [one for one in entries if one not in labels]
+        rest = [entry for entry in entries if entry not in labels]
         inner = [one for one in rest if is_folder(one) or is_archive(one)]
         students = [one for one in inner if self._is_student_folder(one)]
         for path, label in labels.items():  # all teams of ILIAS are of one download
@@ -325,10 +325,10 @@ class Collection:
         for one in [it for it in entries if it.name in self.slugs and is_folder(it)]:
             entries = [*entries, *self._files.entries(one)]  # nbgrader's layout
         labels = self._labels(entries)
-        own = [one for one in entries if one not in labels]
+        own = [entry for entry in entries if entry not in labels]
         if is_archive(path):  # "lab1_ada.ipynb" and "lab1_ben.ipynb" in one zip
             names = [one.name for one in own if NOTEBOOK.fullmatch(one.name)]
-            return any(FILLER_WORDS.fullmatch(self._name_stem(one)) for one in names)
+            return any(FILLER_WORDS.fullmatch(self._name_stem(name)) for name in names)
         is_work = [NOTEBOOK.fullmatch(one.name) or is_archive(one) for one in own]
         return any(is_work) and not (labels and len(own) < len(labels))
 
@@ -428,7 +428,9 @@ class Collection:
         opened = {one for one in self.slugs if f"{one}.open(globals(".encode() in data}
         if len(opened) == 1:
             return opened.pop()
-        folders = [one.name for one in file.parents if one.is_relative_to(top.parent)]
+        folders = [
+            parent.name for parent in file.parents if parent.is_relative_to(top.parent)
+        ]
         for text in (name, *folders):
             for slug in sorted(self.slugs, key=len, reverse=True):
                 if slug in text:

@@ -85,7 +85,7 @@ def _code_of(node: ast.AST) -> str:
             func=ast.Attribute(value=ast.Call(func=ast.Name(id="get_ipython"))),
             args=args,
         ):
-            words = [one.value if isinstance(one, ast.Constant) else 0 for one in args]
+            words = [arg.value if isinstance(arg, ast.Constant) else 0 for arg in args]
         case _:
             return ""
     match words:

@@ -159,7 +159,7 @@ def _remedies(walls: Sequence[str]) -> Iterator[str]:
 
 
 def _missing(walls: Sequence[str]) -> str:
-    missing = [one for one in ISOLATION_LAYERS if one not in walls]
+    missing = [layer for layer in ISOLATION_LAYERS if layer not in walls]
     return f"this machine cannot isolate a Jupyter kernel with {' and '.join(missing)}"
 
 
@@ -273,5 +273,5 @@ def _last_line(found: ElementTree.Element) -> str:
     # The message may be truncated in the middle, with a line that says so.
     text = COLORS.sub("", found.text or found.get("message") or "")
     lines = [one.strip() for one in text.splitlines() if one.strip()]
-    errors = [one for one in lines if ERROR.match(one)]
+    errors = [line for line in lines if ERROR.match(line)]
     return (errors or lines or ["it failed"])[-1][:MAX_ERROR_CHARS]

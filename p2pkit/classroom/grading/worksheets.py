@@ -126,10 +126,10 @@ class Worksheets:
 
     def uploads(self, attempts: list[Attempt]) -> list[Upload]:
         """Return the uploads of some paired attempts, oldest first."""
-        snapshots = [it for one in attempts for it in self._snapshots(one)]
+        snapshots = [it for attempt in attempts for it in self._snapshots(attempt)]
         snapshots.sort(key=lambda it: it.download_s)
-        uploads = [self._upload(one, snapshots) for one in snapshots]
-        uploads = [_without_shared_time(one, uploads) for one in uploads]
+        uploads = [self._upload(snapshot, snapshots) for snapshot in snapshots]
+        uploads = [_without_shared_time(upload, uploads) for upload in uploads]
         # Several downloads have the same upload.
         return [*{(it.attempt.id, it.time): it for it in uploads}.values()]
 
@@ -167,7 +167,7 @@ class Worksheets:
         """
         packed: dict[str, float] = defaultdict(float)  # its newest file, by download
         listed = set()
-        for seen in (it for one in attempts for it in one.sightings):
+        for seen in (it for attempt in attempts for it in attempt.sightings):
             if seen.label.platform == "moodle" and seen.download in self.downloads:
                 dated_s = unix_time(seen.dated, self.settings)
                 packed[seen.download] = max(packed[seen.download], dated_s)
@@ -228,7 +228,9 @@ class Worksheets:
 
     def _needing_worksheet(self, attempts: list[Attempt]) -> set[str]:
         """Return the newest download, and those that have no worksheet of their own."""
-        sightings = [it for one in attempts for it in one.sightings if it.download]
+        sightings = [
+            it for attempt in attempts for it in attempt.sightings if it.download
+        ]
         times = {seen.download: self._download_s(seen) for seen in sightings}
         newest = {it for it in times if times[it] == max(times.values())}
         timed = {

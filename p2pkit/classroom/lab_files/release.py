@@ -408,7 +408,9 @@ def _classify_lines(source: str, what: str) -> Iterator[tuple[str, str]]:
 def _require_no_typo(line: str) -> None:
     """Reject a misspelled marker, which would leak its region to students."""
     text = line.strip()
-    if not text.startswith(("#", "=", "<!--")) or any(one in text for one in MARKERS):
+    if not text.startswith(("#", "=", "<!--")) or any(
+        marker in text for marker in MARKERS
+    ):
         return
     words = text.strip("#=<!-> ").upper()
     meant = get_close_matches(words, MARKERS, 1, TYPO_SIMILARITY)
@@ -601,14 +603,16 @@ def names_in(source: str) -> set[str]:
             case ast.ClassDef() | ast.FunctionDef() | ast.AsyncFunctionDef():
                 found.add(statement.name)
             case ast.Assign(targets=targets):
-                names = (n for one in targets for n in ast.walk(one))
-                found |= {one.id for one in names if isinstance(one, ast.Name)}
+                names = (n for target in targets for n in ast.walk(target))
+                found |= {name.id for name in names if isinstance(name, ast.Name)}
     return found
 
 
 def module_text(pieces: Iterable[Piece]) -> str:
     """Join code cells into one module's source, each after a line naming the cell."""
-    return "\n\n".join(f"# %% {one.grade_id}\n{one.source}" for one in pieces) + "\n"
+    return (
+        "\n\n".join(f"# %% {piece.grade_id}\n{piece.source}" for piece in pieces) + "\n"
+    )
 
 
 def run_in_process(pieces: Iterable[Piece], namespace: dict[str, Any]) -> list[str]:
@@ -661,7 +665,7 @@ class Course:
     def slugs(self) -> list[str]:
         """The names of the course's labs, in order."""
         names = in_order(one.name for one in (self.root / SOURCE_DIR).glob("lab*"))
-        return [one for one in names if self.source_path(one).is_file()]
+        return [name for name in names if self.source_path(name).is_file()]
 
     def require_labs(self) -> list[str]:
         """Return the names of the course's labs.

@@ -105,7 +105,7 @@ class Roster(NamedTuple):
     @property
     def is_canvas(self) -> bool:
         """Whether the table is a gradebook exported from Canvas."""
-        words = [plain_word(one) for one in self.headings]
+        words = [plain_word(heading) for heading in self.headings]
         return "id" in words and bool(
             CANVAS_HEADINGS & {*words}
             or (words[:2] == ["student", "id"] and "section" in words)
@@ -119,7 +119,7 @@ class Roster(NamedTuple):
     @property
     def ids(self) -> list[str]:
         """The ids of all students."""
-        return [one.id for one in self.students]
+        return [student.id for student in self.students]
 
 
 def roster_in(path: Path, column: str = "") -> Roster:

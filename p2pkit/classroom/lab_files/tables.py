@@ -90,7 +90,7 @@ def read_tables(path: Path) -> tuple[list[Rows], str]:
         reason = f"{path} is neither text nor a workbook: save it as CSV or .xlsx"
         raise LabError(reason)
     text = SEPARATOR_LINE.sub("\n", text, count=1) if text[:9].strip() else text
-    return [_split(text, one) for one in SEPARATORS], encoding
+    return [_split(text, separator) for separator in SEPARATORS], encoding
 
 
 def _code_page(data: bytes) -> str:
@@ -101,8 +101,8 @@ def _code_page(data: bytes) -> str:
     words = {x for x in re.findall(rb"[A-Za-z\x80-\xff]+", data) if not x.isascii()}
 
     def plausible(page: str) -> int:
-        texts = (one.decode(page, "replace") for one in words)
-        return sum(_is_word(one, ALPHABETS[page]) for one in texts)
+        texts = (word.decode(page, "replace") for word in words)
+        return sum(_is_word(text, ALPHABETS[page]) for text in texts)
 
     best = max(ALPHABETS, key=plausible)
     if 2 * plausible(best) > len(words):

@@ -121,7 +121,7 @@ def trials_of(
     students = [*STUDENTS, *(f"student{n}" for n in range(1, more_students + 1))]
     trials = []
     for slug in chosen:
-        trials += [Trial(course.root, slug, SOLUTION, one) for one in students]
+        trials += [Trial(course.root, slug, SOLUTION, student) for student in students]
         trials += [Trial(course.root, slug, one) for one in (STUB, NO_WORK)]
         if changes(course, slug):
             continue
@@ -267,7 +267,7 @@ def _compare_students(trial: Trial) -> TrialResult:
     points = {"": {one.id: one.points - loses.get(one.id, 0.0) for one in lab}}
     for student in extreme_students(lab):
         points[student] = _run_unguarded(replace(trial, student=student)).points
-    totals = [sum(one.values()) for one in points.values()]
+    totals = [sum(point.values()) for point in points.values()]
     summary = f"{min(totals):g} to {max(totals):g} points"
     return TrialResult(trial, {}, tuple(unfair(lab, points)), summary)
 
@@ -279,14 +279,14 @@ def _test_mutants(
     listed = read_equivalent(path)
     mutants = list(mutants_of(source))
     cases = [(x, case) for x in lab for case in _cases(lab, x, "", hidden[x.id])]
-    tested = [one for one in mutants if one.name not in listed]
+    tested = [mutant for mutant in mutants if mutant.name not in listed]
     left = list(survivors(source, lab, cases, tested))
     problems = [f'this mutant keeps full points: "{one.name}"' for one in left]
     if left:
         problems.append(f'check for each, or add "MUTANT" = "reason" to {path}')
     problems += [
         f'{path} lists "{name}", which is not a mutant of the solution: remove it'
-        for name in sorted(listed.keys() - {one.name for one in mutants})
+        for name in sorted(listed.keys() - {mutant.name for mutant in mutants})
     ]
     summary = (
         f"{len(tested) - len(left)} of {len(tested)} lose points, "

@@ -36,8 +36,8 @@ def also_visible(what: str, **given: Any) -> Callable[[Judge], Judge]:
             if second.share >= first.share:
                 return first
             findings = tuple(
-                structs.replace(one, claim=f"{what}: {one.claim}")
-                for one in second.findings
+                structs.replace(finding, claim=f"{what}: {finding.claim}")
+                for finding in second.findings
             )
             return structs.replace(second, findings=findings)
 

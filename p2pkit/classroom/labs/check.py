@@ -106,7 +106,7 @@ class Check:
     @property
     def answers(self) -> list[str]:
         """The names of the answer variables, if the check is a question."""
-        return [one for one in self.names if one.startswith("answer")]
+        return [name for name in self.names if name.startswith("answer")]
 
     @property
     def _is_personal(self) -> bool:
@@ -175,10 +175,10 @@ def essential(findings: Sequence[Finding], *places: int) -> tuple[Finding, ...]:
     if not failed:
         return tuple(findings)
     return tuple(
-        replace(one, claim=f"{one.claim} (required for any points)")
-        if one in failed
-        else replace(one, weight=0.0)
-        for one in findings
+        replace(finding, claim=f"{finding.claim} (required for any points)")
+        if finding in failed
+        else replace(finding, weight=0.0)
+        for finding in findings
     )
 
 
@@ -206,7 +206,7 @@ def earned(points: float, *verdicts: Verdict) -> float:
     >>> earned(10, Verdict(stopped="nothing there"))
     0.0
     """
-    return round(points * min((one.share for one in verdicts), default=0.0), 2)
+    return round(points * min((verdict.share for verdict in verdicts), default=0.0), 2)
 
 
 # Questions: numeric answers, checked against the student's own run.

@@ -56,9 +56,9 @@ class CheckReport:
         if verdict.stopped:
             yield f"  not examined: {verdict.stopped}"
         yield from (f"  {line}" for line in verdict.own_lines.splitlines())
-        for one in verdict.findings:
-            yield f"  {OUTCOMES[_mark(one)]}: {one.claim}"
-            yield from (f"       {name}: {text}" for name, text in _details(one))
+        for finding in verdict.findings:
+            yield f"  {OUTCOMES[_mark(finding)]}: {finding.claim}"
+            yield from (f"       {name}: {text}" for name, text in _details(finding))
         if verdict.share < 1 and verdict.events:
             yield f"  seed {verdict.seed}, what happened:"
             yield from (f"    {line}" for line in verdict.events)
@@ -132,7 +132,7 @@ def verdict_html(check: Check, verdict: Verdict, points: float) -> str:
         parts.append(f"<p>Not examined: {text_html(_with_period(verdict.stopped))}</p>")
     if verdict.own_lines:
         parts.append(_details_html("Your lines", verdict.own_lines.splitlines()))
-    parts += [_finding_html(one) for one in verdict.findings]
+    parts += [_finding_html(finding) for finding in verdict.findings]
     if verdict.share < 1 and verdict.events:
         title = f"What happened (seed {verdict.seed})"
         parts.append(_details_html(title, list(verdict.events)))
@@ -140,7 +140,7 @@ def verdict_html(check: Check, verdict: Verdict, points: float) -> str:
         lines = "" if check.kind == "sockets" else lines
         code = f'`from p2pkit import watch; watch(lab.replay("{check.id}"))`'
         parts.append(f"<p>To step through this case: {text_html(code)}{lines}</p>")
-    parts += [picture_html(one) for one in verdict.pictures]
+    parts += [picture_html(picture) for picture in verdict.pictures]
     return "\n".join([*parts, "</div>"])
 
 

@@ -44,13 +44,15 @@ def witnessed(findings: Iterator[object]) -> tuple[Finding, ...]:
 
 def with_evidence(verdict: Verdict) -> Verdict:
     """Let a verdict show the events of its first failure that costs points."""
-    failed = [one for one in verdict.findings if not one.holds]
+    failed = [finding for finding in verdict.findings if not finding.holds]
     first = next((one for one in failed if one.weight), None)
     if isinstance(first, _Witnessed):
         seed = verdict.seed if first.seed is None else first.seed
         verdict = replace(verdict, events=first.events, seed=seed)
     fields = len(Finding.__struct_fields__)
-    findings = tuple(Finding(*astuple(one)[:fields]) for one in verdict.findings)
+    findings = tuple(
+        Finding(*astuple(finding)[:fields]) for finding in verdict.findings
+    )
     return replace(verdict, findings=findings)
 
 

@@ -88,10 +88,10 @@ class Lab:
             found += protocol_packages()
         if CLASSROOM in self.closed:
             modules = iter_modules(import_module(CLASSROOM).__path__)
-            packages = {one.name for one in modules}
+            packages = {module.name for module in modules}
             # While a lab is graded, `random` and `time` are those of the sandbox.
             packages -= {"labs", "pictures", "sandbox"}
-            found += [f"{CLASSROOM}.{one}" for one in sorted(packages)]
+            found += [f"{CLASSROOM}.{package}" for package in sorted(packages)]
             moved = with_moved_modules([CLASSROOM])
             found += [one for one in moved if not one.startswith(CLASSROOM)]
             found += [f"{LABS_PACKAGE}.{slug}" for slug in slugs() if slug != self.slug]
@@ -511,8 +511,8 @@ class LabSession:
         check = self._lab[check_id]
         key = self._lab.slug, self._ticket, check_id
         guesses = GUESSES.setdefault(key, Guesses())
-        answers = [self._namespace.get(one) for one in check.answers]
-        text = repr(answers) if any(one is not None for one in answers) else ""
+        answers = [self._namespace.get(answer) for answer in check.answers]
+        text = repr(answers) if any(answer is not None for answer in answers) else ""
         if check.kind == "question" and guesses.exceeds_limit(text):
             return Verdict(seed=case.seed, stopped=NO_MORE_GUESSES)
         verdict = self._judge(check, case)

@@ -96,8 +96,13 @@ class Testbed:
             at = {x.name: x.address for x in cluster}
             build = import_layers("workbench").datagram
             found += (
-                build(cluster.protocol_class, at[one.source], at[one.target], one.data)
-                for one in window.flights
+                build(
+                    cluster.protocol_class,
+                    at[flight.source],
+                    at[flight.target],
+                    flight.data,
+                )
+                for flight in window.flights
             )
             return
         capture = cluster.capture(source="ring" if self.private else "tap")
@@ -124,11 +129,11 @@ class Testbed:
             reason = f"spoof takes one scapy packet, not {brief(packet)}: use forge"
             raise ClusterError(reason)
         (packet,) = meant
-        before = {one.address: _messages_handled(one) for one in cluster.alive}
+        before = {node.address: _messages_handled(node) for node in cluster.alive}
         with self.sniff(cluster) as found:
             cluster.forge(packet)
             to = packet["IP"].dst, packet["UDP"].dport
-            (receiver,) = (one for one in cluster.alive if one.address == to)
+            (receiver,) = (node for node in cluster.alive if node.address == to)
             cluster.wait_until(lambda _: _messages_handled(receiver) > before[to])
             cluster.advance(watch_s)
         ends = {to, (packet["IP"].src, packet["UDP"].sport)}

@@ -46,8 +46,10 @@ def _add_attackers(cluster: Cluster, kind: type, count: int, **plan: Any) -> Non
 
 def _outcome(cluster: Cluster, harm: float, forged_kb: float = 0.0) -> Outcome:
     require_no_crash(cluster.trace)
-    attacker_kb = forged_kb + sent_kb(one.counters for one in cluster.attackers)
-    return Outcome(harm, attacker_kb, sent_kb(one.counters for one in cluster.honest))
+    attacker_kb = forged_kb + sent_kb(
+        attacker.counters for attacker in cluster.attackers
+    )
+    return Outcome(harm, attacker_kb, sent_kb(node.counters for node in cluster.honest))
 
 
 def sybil(seed: int, attacked: bool, **settings: Any) -> Outcome:
@@ -85,9 +87,9 @@ def bad_reads(
             cluster[0].put_item(item)
         readers = cluster.honest[1 : 1 + READERS]
         if signed:
-            found = [one.get_mutable(newest.public) == newest for one in readers]
+            found = [reader.get_mutable(newest.public) == newest for reader in readers]
         else:
-            found = [one.get(key) == newest.value for one in readers]
+            found = [reader.get(key) == newest.value for reader in readers]
         return _outcome(cluster, 1 - fmean(found))
 
 
@@ -185,7 +187,7 @@ def spoofed_queries(seed: int, attacked: bool, kind: type) -> Outcome:
         rng = seeded(seed, "strangers")
         sources = cluster.addresses[1:] * (10 if attacked else 0)
         forged_kb = _forge(cluster, [*spoofing.strangers(sources, victim.address, rng)])
-        real = {one.id for one in cluster}
+        real = {node.id for node in cluster}
         table = victim.neighbors()
         invented = fmean(edge.to.id not in real for edge in table)
         return _outcome(cluster, invented, forged_kb)

@@ -80,7 +80,7 @@ def false_reports(seed: int, attacked: bool, state: str, **settings: Any) -> Out
         listed = (beliefs["alive"] + beliefs["suspect"]) / beliefs.total()
         shares.append(listed if is_ghost else 1 - listed)
     require_no_crash(group.records)
-    honest_kb = sent_kb(one.counters for one in group.nodes)
+    honest_kb = sent_kb(node.counters for node in group.nodes)
     harm = shares[-1] if is_ghost else max(shares)
     return Outcome(harm, forged_bytes / 1e3, honest_kb)
 

@@ -120,7 +120,10 @@ def format_number(value: float) -> str:
 
 def sent_kb(counters: Iterable[Counters]) -> float:
     """Return the total payload in kilobytes that the given counters show as sent."""
-    return sum(it.payload_bytes for one in counters for it in one.sent.values()) / 1e3
+    return (
+        sum(it.payload_bytes for counter in counters for it in counter.sent.values())
+        / 1e3
+    )
 
 
 class AttackNetwork:

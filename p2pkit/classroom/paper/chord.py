@@ -146,7 +146,7 @@ def join(rng: Rng) -> Problem | None:
     run.finish(node.bootstrap([run.address_of(str(old[0]))]))
     run.simulation.advance(CONFIG.stabilize_s * (REPAIR_ROUNDS + 0.5))
     later = _finger_owners(run, old)
-    changed = [one for one in fingers if earlier[one] != later[one]]
+    changed = [finger for finger in fingers if earlier[finger] != later[finger]]
     expect(changed == moving, f"the join of {new} changed the fingers {changed}")
     starts = [(new + offset) % SIZE for offset in OFFSETS]
     sums = (f"{node}+{x} = {(node + x) % SIZE}" for node, x in changed)

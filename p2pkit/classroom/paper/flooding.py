@@ -97,7 +97,7 @@ def flood(rng: Rng) -> Problem | None:
 def _explain(searcher: str, queries: Sequence[Sent]) -> Iterator[str]:
     reached = {searcher}
     for hop in range(1, TTL + 1):
-        wave = [one for one in queries if one.message.hops == hop]
+        wave = [query for query in queries if query.message.hops == hop]
         counts = Counter(one.source for one in wave)
         senders = listed(f"{name} sends {counts[name]}" for name in sorted(counts))
         new = {one.target for one in wave} - reached

@@ -48,7 +48,7 @@ class Practice:
 
     def _static_html(self) -> str:
         problem = self._problem
-        questions = "".join(f"<p>{escape(one.question)}</p>" for one in problem.parts)
+        questions = "".join(f"<p>{escape(part.question)}</p>" for part in problem.parts)
         answers = "".join(f"<p><b>{escape(x.solution)}</b></p>" for x in problem.parts)
         summary = "<summary>Work it out, then open the answer</summary>"
         folded = f"<details>{summary}{answers}{problem.reasoning_html()}</details>"

@@ -82,7 +82,7 @@ class Problem:
 
     def given_html(self) -> str:
         """Return all that the reader is given, without the questions."""
-        rules = "".join(f"<li>{escape(one)}</li>" for one in self.rules)
+        rules = "".join(f"<li>{escape(rule)}</li>" for rule in self.rules)
         text = f"<div><p>{escape(self.situation)}</p><ul>{rules}</ul></div>"
         picture = f'<div style="flex:none">{self.picture.html()}</div>'
         if self.table or self.picture.width > MAX_SIDE_WIDTH:
@@ -103,4 +103,4 @@ class Problem:
 
 
 def _row_html(tag: str, cells: Sequence[str]) -> str:
-    return f"<tr>{''.join(f'<{tag}>{escape(one)}</{tag}>' for one in cells)}</tr>"
+    return f"<tr>{''.join(f'<{tag}>{escape(cell)}</{tag}>' for cell in cells)}</tr>"

@@ -65,7 +65,9 @@ class Run(ChainedTap):
 
     def of_type(self, kind: type) -> list[Sent]:
         """Return the messages of one type, in the order in which they were sent."""
-        return [one for one in self.messages if isinstance(one.message, kind)]
+        return [
+            message for message in self.messages if isinstance(message.message, kind)
+        ]
 
     def reply_to(self, request: Sent, kind: type) -> Sent:
         """Return the reply to a request."""

@@ -58,7 +58,7 @@ class Sheet(NamedTuple):
     @property
     def code(self) -> str:
         """A digest of what is given, which shows that a sheet and a key match."""
-        given = "".join(one.given_html() for one in self.problems)
+        given = "".join(problem.given_html() for problem in self.problems)
         return sha256(given.encode()).hexdigest()[:CODE_DIGITS]
 
 
@@ -107,7 +107,7 @@ def _open_question(problem: Problem) -> str:
 
 def key_html(test: str, sheets: Sequence[Sheet], topics: Iterable[str]) -> str:
     """Return the document with the answers to all sheets, and their reasons."""
-    efforts = "".join(f"<li>{one}: {TOPICS[one].effort}</li>" for one in topics)
+    efforts = "".join(f"<li>{topic}: {TOPICS[topic].effort}</li>" for topic in topics)
     opening = (
         f"<h1>Key to {escape(test)}: not for students</h1>"
         "<p>Check that a sheet has the same code as its key. The sheets are equally "

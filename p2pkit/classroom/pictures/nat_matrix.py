@@ -29,7 +29,9 @@ def reach(paths: Mapping[tuple[str, str], str], ax: Axes | None = None) -> Axes:
         (ground, ink) = COLORS[way]
         ax.bar(x, 0.92, 0.96, y - 0.46, color=ground)
         ax.text(x, y, way, color=ink, ha="center", va="center")
-    ax.set_xticks(range(len(columns)), [one.replace("-", "-\n") for one in columns])
+    ax.set_xticks(
+        range(len(columns)), [column.replace("-", "-\n") for column in columns]
+    )
     ax.set_yticks(range(len(rows)), rows)
     direct = sum(way == "direct" for way in paths.values())
     ax.set(

@@ -172,13 +172,13 @@ def table(rows: Iterable[Row]) -> Any:
 
     return data_frame(
         {
-            "setting": one.setting,
-            "quantity": one.quantity,
-            "measured": one.measured,
-            "+-": one.error,
-            "published": one.published,
-            "gate": str(one.gate or ""),
-            "ok": one.ok,
+            "setting": row.setting,
+            "quantity": row.quantity,
+            "measured": row.measured,
+            "+-": row.error,
+            "published": row.published,
+            "gate": str(row.gate or ""),
+            "ok": row.ok,
         }
-        for one in rows
+        for row in rows
     )

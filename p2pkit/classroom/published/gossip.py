@@ -146,9 +146,9 @@ def paper_rows(
     so it is not checked.
     """
     values = (
-        [one.residue for one in runs],
-        [one.traffic for one in runs],
-        [float(one.last_rounds) for one in runs],
+        [run.residue for run in runs],
+        [run.traffic for run in runs],
+        [float(run.last_rounds) for run in runs],
     )
     least = RULE_OF_THREE / (runs[0].sites * len(runs))
     for place, (quantity, found) in enumerate(zip(QUANTITIES, values, strict=True)):
@@ -159,7 +159,7 @@ def paper_rows(
         text = printed[place]
         gate = Tolerance(0.1, 0.1, grain=rounding_error(text))
         yield row(what, quantity, found, float(text), DEMERS, gate, floor)
-    yield row(what, "t_ave", [one.mean_rounds for one in runs])
+    yield row(what, "t_ave", [run.mean_rounds for run in runs])
 
 
 def _closed_forms(
@@ -167,9 +167,9 @@ def _closed_forms(
 ) -> Iterator[Row]:
     if settings.get("mode", "push") != "push":
         return
-    residues = [one.residue for one in runs]
+    residues = [run.residue for run in runs]
     least = RULE_OF_THREE / (runs[0].sites * len(runs))
-    law = exp(-sum(one.traffic for one in runs) / len(runs))
+    law = exp(-sum(run.traffic for run in runs) / len(runs))
     source = "s = exp(-m), with the m of these runs"
     yield row(what, "residue s", residues, law, source, WITHIN_TENTH, least)
     in_turn = settings.get("stagger") and settings.get("reset") is False

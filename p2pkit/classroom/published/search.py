@@ -135,9 +135,9 @@ def _coverage(
     for (ttl,), floods in by_ttl.items():
         what = f"flood, TTL {ttl}, {_describe_network(net)}"
         values = (
-            [100 * one["reached"] for one in floods],
-            [float(one["messages"]) for one in floods],
-            _ratio_samples([(one["wasted"], one["messages"]) for one in floods]),
+            [100 * flood["reached"] for flood in floods],
+            [float(flood["messages"]) for flood in floods],
+            _ratio_samples([(flood["wasted"], flood["messages"]) for flood in floods]),
         )
         printed = COVERAGE.get(ttl) if _is_published(net) else None
         names = ("reached, %", "messages", "duplicates, %")
@@ -147,7 +147,7 @@ def _coverage(
             yield row(what, quantity, values[place], *beside)
         shares = [100 * one["reached"] for one in by_graph[ttl,]]
         yield row(what, f"of {len(shares)} askers, %", shares)
-        exact = [float(one["exact"]) for one in floods]
+        exact = [float(flood["exact"]) for flood in floods]
         source = "breadth-first search"
         yield row(what, "as the graph says", exact, 1.0, source, EXACT_GATE)
 
@@ -174,17 +174,17 @@ def _walk_rows(
     found = experiments.compare(seed, shares, None, runs, **net, **late)
     for (way, share), searches in _group_rows(found, "way", "replication").items():
         what = f"{way}, {share:.2%} have it, {_describe_network(net)}"
-        hit = [one for one in searches if one["found"]]
-        costs = [float(one["messages"]) for one in searches]
+        hit = [search for search in searches if search["found"]]
+        costs = [float(search["messages"]) for search in searches]
         hops = [float(one["hops"]) for one in hit]
         source, *values = _reference_values(way, share, net, late)
         found_by = {"messages": costs, "hops to the file": hops}
         for (quantity, measured), value in zip(found_by.items(), values, strict=True):
             beside = (value, source, WITHIN_FIFTH) if value else ()
             yield row(what, quantity, measured, *beside)
-        checks = [float(one["checks"] + one["answers"]) for one in searches]
+        checks = [float(search["checks"] + search["answers"]) for search in searches]
         yield row(what, "checks and hits", checks)
-        yield row(what, "found, %", [100.0 * one["found"] for one in searches])
+        yield row(what, "found, %", [100.0 * search["found"] for search in searches])
 
 
 def _reference_values(
@@ -220,7 +220,7 @@ def _strategies(
     for (name,), searches in _group_rows(found, "strategy").items():
         law, source = laws[name]
         setting = f"one walker, {name} copies of {what['files']} files, {network}"
-        steps = [float(one["steps"]) for one in searches]
+        steps = [float(search["steps"]) for search in searches]
         source = f"{source} ({COHEN_SOURCE})"
         yield row(setting, "steps to a copy", steps, law, source, judged)
 

@@ -139,7 +139,7 @@ def suspicion(options: ExperimentOptions) -> Iterator[Row]:
     config = SwimConfig()
     for n in options.sites or (3, 10, 100):
         deaths = [swim.death(n, seed, **swim.PAPER_CONFIG) for seed in options.seeds(3)]
-        lasted = [one["dead_s"] - one["suspected_s"] for one in deaths]
+        lasted = [death["dead_s"] - death["suspected_s"] for death in deaths]
         law = config.suspicion_mult * max(1.0, log10(n)) * config.probe_s
         source = "mult * max(1, log10 n) * period (memberlist)"
         what = f"suspicion, {n} members"

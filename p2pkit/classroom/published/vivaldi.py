@@ -188,8 +188,8 @@ def _case_rows(
         f"{name}, {case.nodes} nodes in {case.dimensions}-D, {count} cycles, "
         f"median of {len(seeds)} runs"
     )
-    means = [fmean(one) for one in all_errors]
-    worst = [max(one) for one in all_errors]
+    means = [fmean(error) for error in all_errors]
+    worst = [max(error) for error in all_errors]
     limits = (case.mean_limit, case.max_limit) if is_published else (None, None)
     yield _limit_row(what, "mean error", median(means), limits[0])
     yield _limit_row(what, "largest error", median(worst), limits[1])
@@ -200,9 +200,9 @@ def _case_rows(
         )
     if name == "circle":
         # The errors in the heights of the circle's center node and of the others
-        heights = [[one.coordinate.height_s for one in nodes] for nodes, _ in found]
-        center = median(one[0] for one in heights) / case.far_s
-        others = median(max(one[1:]) for one in heights) / case.far_s
+        heights = [[node.coordinate.height_s for node in nodes] for nodes, _ in found]
+        center = median(height[0] for height in heights) / case.far_s
+        others = median(max(height[1:]) for height in heights) / case.far_s
         limit = 0.03 if is_published else None
         yield _limit_row(what, "height missing", abs(1.0 - center), limit)
         yield _limit_row(what, "height of others", others, limit)

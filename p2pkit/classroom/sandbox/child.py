@@ -143,7 +143,7 @@ class SharedState:
         self.module = ModuleType(LOADED_MODULE)
         names = vars(self.module)
         names["__builtins__"] = builtins
-        names.update((one, guards.NoOpStub(one)) for one in NOTEBOOK_NAMES)
+        names.update((name, guards.NoOpStub(name)) for name in NOTEBOOK_NAMES)
         sys.modules[LOADED_MODULE] = self.module
         sys.argv[:] = [LOADED_MODULE]
         sys.stdout = sys.stderr = self.printed
@@ -361,5 +361,5 @@ def compile_cell(cell: Cell, flags: int = 0) -> tuple[list[CodeType], int]:
     whole = compile(cell.source, name, "exec", flags | AWAIT_FLAG, dont_inherit=True)
     flags |= whole.co_flags & FUTURE_FLAGS
     parts = [ast.Module([one], []) for one in ast.parse(cell.source, name).body]
-    code = [compile(one, name, "exec", flags | AWAIT_FLAG, True) for one in parts]
+    code = [compile(part, name, "exec", flags | AWAIT_FLAG, True) for part in parts]
     return code, flags

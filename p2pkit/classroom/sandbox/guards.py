@@ -212,9 +212,9 @@ def _public_modules(package: str, module: ModuleType) -> set[str]:
     """Return the names of the lab's modules that its public API depends on."""
     names = vars(module)
     values = [names[one] for one in module.__all__ if one != "LAB"]
-    for one in list(values):
-        if isinstance(one, FunctionType) and one.__module__ == package:
-            values += [names.get(name) for name in one.__code__.co_names]
+    for value in list(values):
+        if isinstance(value, FunctionType) and value.__module__ == package:
+            values += [names.get(name) for name in value.__code__.co_names]
     found: set[str] = set()
     while values:
         home = _module_name(values.pop())
@@ -295,7 +295,10 @@ class FakeSources:
 
     def _patch_clocks(self) -> None:
         """Patch the functions that read a clock or the date to use the fake clock."""
-        fakes = {one: self._with_fake_now(getattr(time, one)) for one in DATE_FUNCTIONS}
+        fakes = {
+            function: self._with_fake_now(getattr(time, function))
+            for function in DATE_FUNCTIONS
+        }
         for name in CLOCKS:
             fakes[name] = lambda: self._ns() / 1e9
             fakes[f"{name}_ns"] = self._ns

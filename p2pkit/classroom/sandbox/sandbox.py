@@ -183,7 +183,7 @@ class Sandbox:
         """Set the notebook cells that new child processes run; they must compile."""
         for client in (self._node_zygote, self._check_zygote):
             client.order(zygote.ZygoteCommand(do="load", cells=list(cells)))
-        self._numbers = [one.number for one in cells]
+        self._numbers = [cell.number for cell in cells]
 
     def child(
         self,

@@ -203,7 +203,7 @@ class Zygote:
             )
             self.isolation.confine_child(order.cpu_s, order.memory_bytes)
             cells: list[tuple[Cell, Sequence[CodeType]]]
-            cells = [(one, ()) for one in order.cells]
+            cells = [(cell, ()) for cell in order.cells]
             cells += [pair for pair in self.cells if pair[0].number in order.only]
             args = ChildArgs(
                 cells, order.child, order.is_trial, order.parameters_ticket

@@ -142,13 +142,13 @@ class Explore:
         )
         self.plot(self.start)  # the ghost in all other frames
         frames = "".join(
-            f'<div data-at="{",".join(map(str, one))}"'
-            f"{'' if one == self.start else ' hidden'}>"
-            f"{self._plot(one, self.start)}</div>"
-            for one in positions
+            f'<div data-at="{",".join(map(str, position))}"'
+            f"{'' if position == self.start else ' hidden'}>"
+            f"{self._plot(position, self.start)}</div>"
+            for position in positions
         )
         controls = "".join(
-            _range_input(name, [escape(_label(one)) for one in values], index)
+            _range_input(name, [escape(_label(value)) for value in values], index)
             for (name, values), index in zip(
                 self.sliders.items(), self.start, strict=True
             )
@@ -265,7 +265,7 @@ def _draw_ghost(ax: Any, old: Any) -> list[Any]:
 def _meaning(ax: Any) -> list[object]:
     """Return what must be equal for two plots to share axes: labels and categories."""
     ticks = [one.get_text() for one in ax.get_xticklabels() + ax.get_yticklabels()]
-    names = [one for one in ticks if re.match(r"[^$]*[A-Za-z]", one)]
+    names = [tick for tick in ticks if re.match(r"[^$]*[A-Za-z]", tick)]
     return [ax.get_xlabel(), ax.get_ylabel(), ax.get_xscale(), ax.get_yscale(), names]
 
 

@@ -98,8 +98,15 @@ class Method:
             if index >= has_self or one.kind is one.VAR_POSITIONAL  # a decorator's
         ]
         self._signature = signature.replace(parameters=self.parameters)
-        is_plain = all(one.kind is one.POSITIONAL_OR_KEYWORD for one in self.parameters)
-        self._hints = [one.annotation for one in self.parameters] if is_plain else None
+        is_plain = all(
+            parameter.kind is parameter.POSITIONAL_OR_KEYWORD
+            for parameter in self.parameters
+        )
+        self._hints = (
+            [parameter.annotation for parameter in self.parameters]
+            if is_plain
+            else None
+        )
         self._is_strict = str(getattr(function, "__module__", "")).startswith("p2pkit.")
         self._warned: set[str] = set()
         self._keeps_text: set[str] = set()
@@ -211,9 +218,9 @@ class _Converter(NamedTuple):
             return value
         found = []
         choices = alternatives(hint)
-        for one in choices:
+        for choice in choices:
             try:
-                found.append(self._convert_to(one, value))
+                found.append(self._convert_to(choice, value))
             except _WrongValue:
                 if len(choices) == 1:
                     raise

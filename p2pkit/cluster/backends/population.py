@@ -423,7 +423,9 @@ class Population:
                 raise
             value = None
         except self.nodes[name]._crashes_on as error:  # a bug in the protocol's class
-            if wrong := next((one for one in mismatches if one.explains(error)), None):
+            if wrong := next(
+                (mismatch for mismatch in mismatches if mismatch.explains(error)), None
+            ):
                 reason = f"{wrong.reason}; it raised {Crashed.of(error).error}"
                 refused = InvalidArgument(reason)
                 refused.add_note(Crashed.of(error).traceback)
@@ -561,7 +563,7 @@ class Population:
     def do_forge(self, letters: list[tuple[Address, Address, bytes]]) -> None:
         """Inject datagrams into local nodes, as if their sources had sent them."""
         nodes: Iterable[Any] = self.nodes.values()
-        at = {one.me.address: one for one in nodes if one.state != "dead"}
+        at = {node.me.address: node for node in nodes if node.state != "dead"}
         tap = getattr(self.driver, "wire_tap", None)
         for sender, to, data in letters:
             if tap is not None:  # a capture shows it as it would a spoofed packet

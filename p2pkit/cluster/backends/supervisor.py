@@ -196,8 +196,8 @@ def _pipe() -> Iterator[tuple[int, int]]:
     try:
         yield ends
     finally:
-        for one in ends:
-            os.close(one)
+        for end in ends:
+            os.close(end)
 
 
 FILE_LIMITS = (65_536, 10_240)

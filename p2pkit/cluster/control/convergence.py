@@ -76,7 +76,7 @@ def settle(
     """
     began_s = run.carrier.now()
     deadline_s = began_s + timeout_s
-    alive_once = [one for one in run.records if one.state == "alive"]
+    alive_once = [record for record in run.records if record.state == "alive"]
     overlay = _Overlay(run)
     rounds = _Rounds(run, deadline_s)
     backoff = _Backoff(run, deadline_s)
@@ -304,17 +304,17 @@ class _Rounds:
         """Run one round; return the names of the nodes that have completed one."""
         run = self._run
         left_s = self._deadline_s - run.carrier.now()
-        outsiders = [one for one in records if not one.joined]
-        if outsiders and any(one.joined for one in run.records):
+        outsiders = [record for record in records if not record.joined]
+        if outsiders and any(record.joined for record in run.records):
             join(run, outsiders, (), left_s, progress("none", "joining", 0))
-        joined = [one for one in records if one.joined]
-        has_faults = run.rules or any(one.state != "alive" for one in run.records)
+        joined = [record for record in records if record.joined]
+        has_faults = run.rules or any(record.state != "alive" for record in run.records)
         if run.is_virtual or not (has_faults or self._running):
             maintain(run, joined, run.carrier.now() + left_s)
-            return [one.name for one in records]
+            return [record.name for record in records]
         self._look_up(clogged)
         self._maintain_independently(joined)
-        return [one.name for one in records if one.name not in self._running]
+        return [record.name for record in records if record.name not in self._running]
 
     def _maintain_independently(self, records: Sequence[NodeRecord]) -> None:
         """Start a round on each idle node, so that their timeouts do not add up."""
@@ -380,14 +380,14 @@ def _convergence_gaps(
     Attackers are excluded, and each component of a given topology is checked alone.
     """
     if len(parts) < 2:
-        honest = (one for one in seen.nodes if not run.by_name[one.name].is_attacker)
+        honest = (node for node in seen.nodes if not run.by_name[node.name].is_attacker)
         lacking = gaps(Snapshot(seen.at_s, tuple(honest)), k, id_bits)
         if lacking or not id_bits or SUCCESSOR not in edge_kinds(seen.nodes):
             return lacking
-        if not any(one.counters.sent for one in seen.nodes):
+        if not any(node.counters.sent for node in seen.nodes):
             return {}  # after a converged start: no key has had to move
         alive = run.snapshot(details=True).alive
-        return key_gaps([one for one in alive if not one.is_attacker])
+        return key_gaps([node for node in alive if not node.is_attacker])
     found: dict[str, str] = {}
     for part in parts:
         nodes = tuple(seen.nodes[place] for place in sorted(part))

@@ -40,13 +40,15 @@ class Hosts:
     def paused(self) -> set[int]:
         """Return the hosts whose processes are paused and so cannot reply."""
         nodes = self.records if self.carrier.has_process_per_node else ()
-        return {one.host for one in nodes if one.paused_snapshot is not None}
+        return {node.host for node in nodes if node.paused_snapshot is not None}
 
     def responsive(self) -> list[int]:
         """Return the hosts that are neither paused nor exited."""
         paused = self.paused()
         hosts = range(self.carrier.hosts)
-        return [one for one in hosts if one not in paused and self.carrier.is_up(one)]
+        return [
+            host for host in hosts if host not in paused and self.carrier.is_up(host)
+        ]
 
     def stays_stuck(self, nodes: list[NodeRecord]) -> bool:
         """Return whether one of the nodes blocks its host beyond a grace period."""
@@ -92,7 +94,7 @@ class Hosts:
         futures = [self.carrier.begin(one, command, *args) for one in self.responsive()]
         self._require_replies(futures)
         replies = (x for x in futures if not isinstance(x.exception(), ClusterError))
-        return [one.result() for one in replies]
+        return [reply.result() for reply in replies]
 
     def broadcast(self, command: str, *args: Any) -> list[Future[Any]]:
         """Send a command to every host; return the futures of those not paused.

@@ -49,9 +49,9 @@ def join(
     through which the first node joins, if any. `timeout_s` limits the whole process,
     and `bar` is the progress bar.
     """
-    for one in newcomers:
-        one.crash = None
-        run.set_joined(one, False)
+    for newcomer in newcomers:
+        newcomer.crash = None
+        run.set_joined(newcomer, False)
     inside = run.members.indices()
     inside.extend(() if inside else run.running_except(newcomers))
     todo = list(newcomers)
@@ -68,7 +68,11 @@ def join(
         bar.update(len(wave))
         if todo:
             _stabilize_ring(run, deadline_s)
-    if run.adjacency and is_first and not any(one.is_attacker for one in newcomers):
+    if (
+        run.adjacency
+        and is_first
+        and not any(newcomer.is_attacker for newcomer in newcomers)
+    ):
         _retry_joins(run, newcomers, failed, deadline_s)
     raise_crash(run, newcomers, "while they joined")
     return [f"{name}: {reason}" for name, reason in failed.items()]
@@ -77,8 +81,8 @@ def join(
 def start_converged(run: ClusterRun, nodes: Sequence[NodeRecord]) -> None:
     """Make the first nodes of a virtual cluster members, without any message."""
     run.hosts.request(nodes[0].host, "converge")
-    for one in nodes:
-        run.set_joined(one, True)
+    for node in nodes:
+        run.set_joined(node, True)
 
 
 def _join_at_once(
@@ -105,13 +109,13 @@ def _stabilize_ring(run: ClusterRun, deadline_s: float) -> None:
     if SUCCESSOR not in stated_links(run.task.protocol_class):
         return
     members = [run.records[index] for index in run.members.indices()]
-    names = {one.name for one in members}
+    names = {member.name for member in members}
     until_s = (run.carrier.now() + deadline_s) / 2
     before: dict[str, str] = {}
     with suppress(RequestTimeout):
         for _ in range(MAX_STABILIZE_ROUNDS):
             nodes = run.snapshot(details=False).alive
-            lacking = ring_gaps([one for one in nodes if one.name in names], k=1)
+            lacking = ring_gaps([node for node in nodes if node.name in names], k=1)
             if not lacking or lacking == before:
                 break
             before = lacking
@@ -143,7 +147,11 @@ def _retry_joins(
 
     One node per component starts alone, and its neighbors then join through it.
     """
-    left = [one for one in newcomers if not one.joined and one.state == "alive"]
+    left = [
+        newcomer
+        for newcomer in newcomers
+        if not newcomer.joined and newcomer.state == "alive"
+    ]
     while left and run.carrier.now() < deadline_s:
         known = {one: _joined_neighbors(run, one) for one in left}
         wave = {one: via for one, via in known.items() if via}
@@ -159,7 +167,7 @@ def _retry_joins(
 
 def _joined_neighbors(run: ClusterRun, record: NodeRecord) -> list[Address]:
     neighbors = (run.records[index] for index in (run.adjacency or ())[record.index])
-    return [one.address for one in neighbors if one.joined]
+    return [neighbor.address for neighbor in neighbors if neighbor.joined]
 
 
 def is_complete(run: ClusterRun) -> bool:

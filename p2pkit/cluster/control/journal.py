@@ -226,7 +226,7 @@ def record_calls(function: F) -> F:
 @lru_cache(maxsize=256)
 def _is_handle(kind: type) -> bool:
     members = (one for base in kind.__mro__ for one in vars(base).values())
-    return any(getattr(one, "is_recorded", None) is True for one in members)
+    return any(getattr(member, "is_recorded", None) is True for member in members)
 
 
 def fingerprint_of(run: Any) -> State:
@@ -309,7 +309,9 @@ def _interrupted_s(cluster: _Replayable) -> float:
     if not cluster.run.is_virtual:
         return math.inf
     entries = cluster.journal.entries
-    times_s = [one.after.at_s for one in entries if one.error is KeyboardInterrupt]
+    times_s = [
+        entry.after.at_s for entry in entries if entry.error is KeyboardInterrupt
+    ]
     simulation: Simulation = cast("Any", cluster.run.carrier).simulation
     return min([simulation._cut_short_s, *times_s])
 
@@ -353,7 +355,11 @@ def replay(cluster: _Replayable, twin: _Replayable, at_s: float, keep: int) -> N
                 if entry.error is None:
                     raise
             _require_same(twin, entry.after)
-        passed = [one for one in cluster.journal.checkpoints if one.at_s <= at_s]
+        passed = [
+            checkpoint
+            for checkpoint in cluster.journal.checkpoints
+            if checkpoint.at_s <= at_s
+        ]
         if passed and passed[-1].at_s > twin.now():
             _advance(twin, passed[-1].at_s)
             _require_same(twin, passed[-1])

@@ -159,15 +159,17 @@ def readdress(value: Any, departed: dict[Address, NodeRecord]) -> Any:
 def group_by_host(nodes: Iterable[NodeRecord]) -> dict[int, list[NodeRecord]]:
     """Group node records by host number."""
     hosts: dict[int, list[NodeRecord]] = {}
-    for one in nodes:
-        hosts.setdefault(one.host, []).append(one)
+    for node in nodes:
+        hosts.setdefault(node.host, []).append(node)
     return hosts
 
 
 def warn_of_failed_joins(errors: Sequence[str]) -> bool:
     """Log one warning for errors like ``name: reason``; return whether it did."""
     # A join that a kill or a stop has ended did not fail.
-    errors = [one for one in errors if not one.endswith(("was killed", "was stopped"))]
+    errors = [
+        error for error in errors if not error.endswith(("was killed", "was stopped"))
+    ]
     if errors:
         more = f"; and {len(errors) - 3} more" if len(errors) > 3 else ""
         logging.getLogger("p2pkit").warning(

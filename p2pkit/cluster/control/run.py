@@ -164,8 +164,8 @@ class ClusterRun:
         finally:
             self.carrier.close()
         self.addresses.close()
-        for one in self.records:
-            one.state = "dead"
+        for record in self.records:
+            record.state = "dead"
         self.futures.close()
 
     def add_nodes(self, nodes: int) -> list[NodeRecord]:
@@ -222,12 +222,12 @@ class ClusterRun:
         if self.network_model is not None:
             model = self.network_model if added is None else None
             nodes = self.records if added is None else added
-            indices = {one.address: one.index for one in nodes}
+            indices = {node.address: node.index for node in nodes}
             self.hosts.wait_for(self.hosts.broadcast("place", model, indices))
 
     def _has_own_process(self, node: NodeRecord) -> bool:
         """Return whether a node is alone in its host process."""
-        shares_host = (one.host == node.host for one in self.records)
+        shares_host = (record.host == node.host for record in self.records)
         return self.carrier.has_process_per_node and sum(shares_host) == 1
 
     def update_targets(self) -> None:
@@ -290,7 +290,9 @@ class ClusterRun:
         """
         self.spawned = [one for one in self.spawned if not one.is_gone]
         programs = [one.argv[0] for one in self.spawned]
-        rules = [one.rule if isinstance(one, Flapping) else one for one in self.rules]
+        rules = [
+            rule.rule if isinstance(rule, Flapping) else rule for rule in self.rules
+        ]
         if self.link in (None, Link()) and all(isinstance(x, Partition) for x in rules):
             return
         reason = (
@@ -315,7 +317,7 @@ class ClusterRun:
         for reply in replies:
             found.update(unpack_host(reply, contacts))
         self._store_counters({name: one.counters for name, one in found.items()})
-        nodes = [found.get(one.name) or one.snapshot() for one in self.records]
+        nodes = [found.get(record.name) or record.snapshot() for record in self.records]
         if self.has_attackers:
             for node in self.records:
                 if node.is_attacker:
@@ -328,7 +330,7 @@ class ClusterRun:
         found: dict[str, Counters] = {}
         for reply in self.hosts.request_all("counters"):
             found |= self._store_counters(reply)
-        return total(found.get(one.name, one.counters) for one in self.records)
+        return total(found.get(record.name, record.counters) for record in self.records)
 
     def totals(self) -> tuple[int, int, float]:
         """Return the messages and payload bytes sent so far, and the nodes' uptime."""
@@ -527,8 +529,8 @@ class ClusterRun:
 
         They are the contacts of last resort: without any, a node starts a new overlay.
         """
-        running = {one.index for one in self.records if one.state != "dead"}
-        return sorted(running - {one.index for one in newcomers})
+        running = {record.index for record in self.records if record.state != "dead"}
+        return sorted(running - {newcomer.index for newcomer in newcomers})
 
     def bootstrap_peers(
         self, node: NodeRecord, inside: Sequence[int], rng: Rng
@@ -545,7 +547,7 @@ class ClusterRun:
     @cached_property
     def _fixed_addresses(self) -> Members[Address]:
         """The addresses of a cluster with a topology, which never change."""
-        return Members(one.address for one in self.records)
+        return Members(record.address for record in self.records)
 
     def set_joined(self, node: NodeRecord, joined: bool) -> None:
         """Record whether a node's bootstrap succeeded."""
@@ -664,7 +666,11 @@ class ClusterRun:
 
     def introduce_attackers(self) -> None:
         """Send the live attackers each other's contacts: they share one operator."""
-        live = [one for one in self.records if one.is_attacker and one.state == "alive"]
+        live = [
+            record
+            for record in self.records
+            if record.is_attacker and record.state == "alive"
+        ]
         contacts = [Contact(one.id, one.address) for one in live]
         arguments = {
             host: ([one.name for one in some], contacts)
@@ -677,8 +683,8 @@ class ClusterRun:
         begin = self.carrier.begin
         kinds = self.kinds
         futures = [begin(host, "register", kind, kinds[kind]) for host, kind in pairs]
-        for one in futures:
-            self.hosts.result(one, "register", COMMAND_TIMEOUT_S)
+        for future in futures:
+            self.hosts.result(future, "register", COMMAND_TIMEOUT_S)
 
     def _send_targets(self) -> list[Future[Any]]:
         if not self.is_confined:
@@ -765,8 +771,8 @@ class ClusterRun:
             warnings.warn(f"nodes lack sockets for streams: {why}", stacklevel=3)
         crashes, self.unreported_crashes = self.unreported_crashes, []
         groups: dict[tuple[str, str], list[tuple[str, Crashed]]] = {}
-        for one in crashes:
-            groups.setdefault((one[1].error, one[1].where), []).append(one)
+        for crash in crashes:
+            groups.setdefault((crash[1].error, crash[1].where), []).append(crash)
         for (name, event), *others in groups.values():
             more = f" and {len(others)} more" if others else ""
             warnings.warn(event.sentence(name + more), CrashWarning, stacklevel=3)
@@ -780,7 +786,9 @@ class ClusterRun:
     def _mark_reported(self, error: Exception) -> None:
         """Forget the crashes that an error raised to the caller already describes."""
         self.unreported_crashes = [
-            one for one in self.unreported_crashes if one[1].error not in str(error)
+            crash
+            for crash in self.unreported_crashes
+            if crash[1].error not in str(error)
         ]
 
     def record_crash(self, name: str, event: Crashed) -> None:

@@ -100,7 +100,11 @@ class Watchers:
         self._hosts.carrier.wait(futures, COMMAND_TIMEOUT_S)
         self.frame_builder.catch_up()
         # Skip lost hosts: their nodes are dead.
-        return [one.result() for one in futures if one.done() and not one.exception()]
+        return [
+            future.result()
+            for future in futures
+            if future.done() and not future.exception()
+        ]
 
     def close(self) -> None:
         """Close all feeds, because the cluster is closed."""
@@ -202,7 +206,7 @@ class MessageWindow:
         if not self.limit:
             if can_ask:
                 self._totals.append(self._read_totals())
-                self._before, self._after = (one[0] for one in self._totals)
+                self._before, self._after = (total[0] for total in self._totals)
             return
         try:
             if can_ask:
@@ -274,7 +278,7 @@ class MessageWindow:
     @property
     def let_go(self) -> int:
         """The number of messages sent inside the block but missing from `flights`."""
-        sent = sum(one.sent_s is not None for one in self.flights)
+        sent = sum(flight.sent_s is not None for flight in self.flights)
         return max(0, self._after - self._before - sent)
 
     def to_pandas(self) -> pd.DataFrame:
@@ -282,11 +286,11 @@ class MessageWindow:
         from p2pkit.core.libraries import load
 
         rows: list[dict[str, Any]] = []
-        for one in self.flights:
-            row = msgspec.structs.asdict(one)
-            if one.sent_s is not None and one.heard_s is not None:
-                row["took_ms"] = 1000 * (one.heard_s - one.sent_s)
-            rows.append({**row, "size_bytes": len(one.data)})
+        for flight in self.flights:
+            row = msgspec.structs.asdict(flight)
+            if flight.sent_s is not None and flight.heard_s is not None:
+                row["took_ms"] = 1000 * (flight.heard_s - flight.sent_s)
+            rows.append({**row, "size_bytes": len(flight.data)})
         columns = [*MessageTransit.__struct_fields__, "took_ms", "size_bytes"]
         table: pd.DataFrame = load("pandas", "view").DataFrame(rows, columns=columns)
         return table

@@ -20,7 +20,7 @@ class InstalledRules:
         run.rules += self.rules
         self._is_removed = False
         run.apply_fault_plan()
-        self._label = ", ".join(type(one).__name__ for one in self.rules)
+        self._label = ", ".join(type(rule).__name__ for rule in self.rules)
         run.frame_builder.begin_note(self, self._label)
 
     @record_calls

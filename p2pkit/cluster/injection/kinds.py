@@ -476,8 +476,8 @@ class Sever(Cut):
 
 def _split_addresses(run: ClusterRun, nodes: Iterable[int]) -> tuple[set[Address], ...]:
     """Return the addresses of some nodes, and those of all others."""
-    ours = {run.record_of(one).address for one in nodes}
-    return ours, {one.address for one in run.records} - ours
+    ours = {run.record_of(node).address for node in nodes}
+    return ours, {record.address for record in run.records} - ours
 
 
 # Faults of the messages in flight on one link.
@@ -534,7 +534,7 @@ def _in_flight(
 ) -> list[Any]:
     """Return the datagrams in flight from `sources` to `targets`."""
     entries = _scheduler(run).deliveries()
-    return [one for one in entries if one[3] in sources and one[2] in targets]
+    return [entry for entry in entries if entry[3] in sources and entry[2] in targets]
 
 
 def _scheduler(run: ClusterRun) -> Any:

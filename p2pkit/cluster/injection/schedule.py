@@ -274,7 +274,10 @@ def load_trace(
     if not is_matched:
         return trace, []
     names = trace.names
-    known = {one.name.removeprefix("n").lstrip("0") or "0": one for one in run.records}
+    known = {
+        record.name.removeprefix("n").lstrip("0") or "0": record
+        for record in run.records
+    }
     known |= run.by_name
     unknown = [name for name in names if name not in known]
     if not unknown:
@@ -366,7 +369,9 @@ class ChurnRunner:
         self._is_used = True
         self._runner.stop()
         self._run.frame_builder.begin_note(self, f"churn of {len(self._nodes)} nodes")
-        calls = ((one.at_s, partial(self._apply, one)) for one in self._changes)
+        calls = (
+            (change.at_s, partial(self._apply, change)) for change in self._changes
+        )
         self._runner = ScheduleRunner(self._run, calls)
         return self
 

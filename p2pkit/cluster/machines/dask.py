@@ -129,8 +129,8 @@ class DaskWorkers:
                 raise SpawnFailed(reason)
             time.sleep(POLL_S)
         self.addresses = sorted(threads)
-        self.cores = [threads[one] for one in self.addresses]
-        local = [one for one in threads if ip_address(_ip_of(one)).is_loopback]
+        self.cores = [threads[address] for address in self.addresses]
+        local = [thread for thread in threads if ip_address(_ip_of(thread)).is_loopback]
         if 0 < len(local) < len(threads):
             reason = (
                 f"the worker {local[0]} is on a loopback, where nodes of other "

@@ -120,7 +120,7 @@ def start_attackers(
     cannot load their class.
     """
     others = len(run.records)
-    before = sum(one.is_attacker for one in run.records)
+    before = sum(record.is_attacker for record in run.records)
     listen = run.addresses.of_attackers(count, machines, others - before, before)
     hosts = run.carrier.grow(processes, run.current_task())
     run.place_nodes()
@@ -245,7 +245,9 @@ def packet(source: Address, to: Address, payload: bytes) -> bytes:
 
 
 def _inject(run: ClusterRun, datagrams: list[Outgoing]) -> None:
-    hosts = {one.address: one.host for one in run.records if one.state == "alive"}
+    hosts = {
+        record.address: record.host for record in run.records if record.state == "alive"
+    }
     orders: dict[int, list[tuple[Address, Address, bytes]]] = {}
     for source, to, payload, _ in datagrams:
         orders.setdefault(hosts[to], []).append((source, to, payload))

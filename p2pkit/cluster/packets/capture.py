@@ -243,14 +243,14 @@ class CaptureAccounting:
 
     def balance(self, report: Report) -> Balance:
         """Reconcile the captured packets with the change in the counters."""
-        names = {one.name for one in self._run.records}
+        names = {record.name for record in self._run.records}
         before = {name: one.wire for name, one in self.before.items()}
         after = {name: one.wire for name, one in self.after.items()}
         for name in names - self._exits_before.keys():
             before[name] = NO_COUNTS
-        for one in self._run.records:
-            if one.uncounted_exits != self._exits_before.get(one.name, 0):
-                after.pop(one.name, None)  # its process crashed, and lost its counts
+        for record in self._run.records:
+            if record.uncounted_exits != self._exits_before.get(record.name, 0):
+                after.pop(record.name, None)  # its process crashed, and lost its counts
         return compute_balance(report, before, after, names)
 
     def _count(self, held: SuspendedHosts, captures: int) -> dict[str, NodeCounts]:
@@ -259,12 +259,12 @@ class CaptureAccounting:
         for host in held.request_all("count", captures):
             found |= host.nodes
             self._ends |= host.ends
-        for one in self._run.records:
-            earlier = one.exited_wire or NO_COUNTS
-            if (now := found.get(one.name)) is not None:
-                found[one.name] = NodeCounts(earlier + now.wire, now.counters)
-            elif not self._run.carrier.is_up(one.host):
-                found[one.name] = NodeCounts(earlier, one.counters)
+        for record in self._run.records:
+            earlier = record.exited_wire or NO_COUNTS
+            if (now := found.get(record.name)) is not None:
+                found[record.name] = NodeCounts(earlier + now.wire, now.counters)
+            elif not self._run.carrier.is_up(record.host):
+                found[record.name] = NodeCounts(earlier, record.counters)
         return found
 
 
@@ -302,7 +302,7 @@ class CaptureSpec:
 
     @property
     def nodes(self) -> dict[Address, str]:
-        return {one.address: one.name for one in self.run.records}
+        return {record.address: record.name for record in self.run.records}
 
     def begin_file(self, interface: str, taken: str) -> None:
         """Write the pcapng header blocks."""
@@ -432,8 +432,8 @@ class TapSource(Source):
         files = sorted(Path(self._folder.name).glob("*.tap"))
         census, trouble = merge(files, self._spec.path, names)
         self.close()
-        unsaved = sum(one.unsaved for one in self._reports)
-        problems = [trouble, *(one.trouble for one in self._reports)]
+        unsaved = sum(report.unsaved for report in self._reports)
+        problems = [trouble, *(report.trouble for report in self._reports)]
         if len(files) > len(self._reports):
             problems.append(
                 f"{len(files) - len(self._reports)} host processes ended or stood "

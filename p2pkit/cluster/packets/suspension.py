@@ -35,7 +35,11 @@ class SuspendedHosts:
         """Call `begin` for each host; return the results that arrive in time."""
         futures = [begin(host) for host in self.hosts]
         self._run.carrier.wait(futures, SUSPEND_TIMEOUT_S)
-        return [one.result() for one in futures if one.done() and not one.exception()]
+        return [
+            future.result()
+            for future in futures
+            if future.done() and not future.exception()
+        ]
 
 
 @contextmanager

@@ -92,7 +92,9 @@ def struct_shape(kind: Any) -> tuple[Any, ...]:
     names = kind.__struct_fields__
     defaults = kind.__struct_defaults__
     own = [one for one in get_annotations(kind) if one in names]
-    options = {one: getattr(kind.__struct_config__, one) for one in STRUCT_OPTIONS}
+    options = {
+        option: getattr(kind.__struct_config__, option) for option in STRUCT_OPTIONS
+    }
     options["rename"] = dict(zip(names, kind.__struct_encode_fields__, strict=True))
     options["kw_only"] = any(one not in kind.__match_args__ for one in own)
     options["metaclass"] = type(kind)

@@ -152,7 +152,9 @@ class ForkLauncher:
 
     def deaths(self) -> list[HostExit] | None:
         events = self._supervisor.receive()
-        return None if events is None else [HostExit(*one["dead"]) for one in events]
+        return (
+            None if events is None else [HostExit(*event["dead"]) for event in events]
+        )
 
     def close(self) -> None:
         """Stop all hosts and the supervisor; kill it if it does not exit in time."""

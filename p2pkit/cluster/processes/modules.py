@@ -156,9 +156,9 @@ def _imports(text: str, package: str) -> list[str]:
     with suppress(SyntaxError):  # in the middle of an edit: `is_newer` reports that
         for node in ast.walk(ast.parse(text)):
             if isinstance(node, ast.Import):
-                names += [one.name for one in node.names]
+                names += [name.name for name in node.names]
             elif isinstance(node, ast.ImportFrom):
-                items = [one.name for one in node.names]
+                items = [name.name for name in node.names]
                 names += _absolute_names(package, node.level, items, node.module)
     return names
 

@@ -152,7 +152,9 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
         self.dump(value)
         while self._pending:
             self.dump(self._pending.pop())
-        wanted = [name for one in self._packages for name in self._submodules(one)]
+        wanted = [
+            name for package in self._packages for name in self._submodules(package)
+        ]
         data = self._file.getvalue()
         if not (self.imported or self._functions or self._module_stubs):
             return data
@@ -305,7 +307,7 @@ def global_generator(value: Any) -> str:
 def names_in(function: FunctionType) -> set[str]:
     """Return the global and attribute names that a function uses, at any depth."""
     codes = nested_code(function.__code__)
-    return {name for one in codes for name in one.co_names}
+    return {name for code in codes for name in code.co_names}
 
 
 def protocol_package(name: str) -> list[str]:
@@ -313,7 +315,7 @@ def protocol_package(name: str) -> list[str]:
     if (package := package_of(name)) is None:
         return []
     prefix = f"{package}."
-    return [one for one in list(sys.modules) if f"{one}.".startswith(prefix)]
+    return [module for module in list(sys.modules) if f"{module}.".startswith(prefix)]
 
 
 def is_global(value: Any) -> bool:
@@ -337,11 +339,15 @@ def _reduce_wrapper(value: Any) -> classes.ReduceTuple:
         return typing.NewType, (value.__name__, value.__supertype__)
     if isinstance(value, _ALIAS_TYPE):
         parameters = value.__type_params__
-        if any(type(one) is not typing.TypeVar for one in parameters):
+        if any(type(parameter) is not typing.TypeVar for parameter in parameters):
             make = functools.partial(_ALIAS_TYPE, type_params=parameters)
             return make, (value.__name__, aliased(value))
         box: list[Any] = []  # filled afterwards, since an alias may refer to itself
-        head = value.__name__, ", ".join(one.__name__ for one in parameters), box
+        head = (
+            value.__name__,
+            ", ".join(parameter.__name__ for parameter in parameters),
+            box,
+        )
         return _new_alias, head, (box, aliased(value)), None, None, _fill_alias
     if is_dispatcher(value):
         args = (value.__wrapped__,)
@@ -361,7 +367,7 @@ def _new_alias(name: str, parameters: str, box: list[Any]) -> Any:
 
 
 def _fill_alias(alias: Any, state: tuple[list[Any], Any]) -> None:
-    own = {one.__name__: one for one in alias.__type_params__}
+    own = {param.__name__: param for param in alias.__type_params__}
     state[0].append(substituted(state[1], own))
 
 
@@ -404,7 +410,7 @@ def _register_module(module: ModuleType) -> ModuleType:
 
 def _provide_display() -> None:
     def display(*values: object, **_: object) -> None:
-        sys.stdout.writelines(f"{one!r}\n" for one in values)
+        sys.stdout.writelines(f"{value!r}\n" for value in values)
 
     vars(builtins).setdefault("display", display)
 

@@ -175,7 +175,7 @@ class SpawnedProgram:
         found: list[str] = []
 
         def is_done() -> bool:
-            found[:] = [one for one in self._output.lines if text in one][:1]
+            found[:] = [line for line in self._output.lines if text in line][:1]
             return bool(found) or self._output.is_complete
 
         if not self._wait_for(is_done, timeout_s):

@@ -119,7 +119,7 @@ class Routers:
             for one in recordings:
                 one.stop()
             reports = [one.finish(Names({})) for one in recordings]
-        if lost := sum(one.dropped + one.unsaved for one in reports):
+        if lost := sum(report.dropped + report.unsaved for report in reports):
             warnings.warn(f"the capture lacks {lost:,} packets", stacklevel=3)
 
     def behind(self, node: int | str, argv: Sequence[str]) -> list[str]:

@@ -154,7 +154,7 @@ def _is_short(value: Any) -> bool:
 
 
 def _addresses(items: Iterable[Any]) -> tuple[Any, ...]:
-    found = (one.address if isinstance(one, Contact) else one for one in items)
+    found = (item.address if isinstance(item, Contact) else item for item in items)
     return tuple(sorted(tuple(one) for one in found if is_address(one)))
 
 

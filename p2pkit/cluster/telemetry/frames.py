@@ -139,7 +139,7 @@ class FrameBuilder:
                 groups = ([slow.node], [slow.peer])
                 latency_s = slow.much
         names = tuple(tuple(sorted(map(self.names.of_address, x))) for x in groups)
-        if [len(one) for one in names] == [1, 1]:
+        if [len(name) for name in names] == [1, 1]:
             how = "cut" if latency_s is None else f"slowed to {1000 * latency_s:g} ms"
             text = f"link {names[0][0]} to {names[1][0]} {how}"
         # Time and text identify a note, and virtual time may not have advanced.
@@ -164,7 +164,7 @@ class FrameBuilder:
     def end_notes(self, kind: type) -> None:
         """End all ongoing timeline notes whose key has this type."""
         with self._lock:
-            for key in [one for one in self._active_notes if isinstance(one, kind)]:
+            for key in [note for note in self._active_notes if isinstance(note, kind)]:
                 self._end_note(key)
             self.flush()
 

@@ -163,7 +163,7 @@ class LookTracker:
         """Return whether the default drawing has found no attribute to draw."""
         if self._picture is None or self._picture.notes:
             return False
-        return all(one == Look() for one in looks.values())
+        return all(look == Look() for look in looks.values())
 
     def _combined_looks(
         self,

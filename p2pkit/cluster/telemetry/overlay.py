@@ -121,16 +121,18 @@ class OverlayTracker:
 
     def apply_update(self, news: telemetry.HostUpdate) -> None:
         """Apply a host's update of its nodes and edges."""
-        for one in news.nodes:
-            member = self.members[one.name]
-            if one.is_fresh:
+        for node in news.nodes:
+            member = self.members[node.name]
+            if node.is_fresh:
                 self._unlink_all(member)
             # A process that crashed may have reported more than its successor knows.
             if (last := member.last_update) is not None:
                 for field in _TOTALS:
-                    setattr(one, field, max(getattr(one, field), getattr(last, field)))
-            member.last_update = one
-            self._changed[one.name] = None
+                    setattr(
+                        node, field, max(getattr(node, field), getattr(last, field))
+                    )
+            member.last_update = node
+            self._changed[node.name] = None
         for name, kind, contact in news.edges(news.unlinked):
             self._unlink(self.members[name], kind, contact)
         for name, kind, contact in news.edges(news.linked):
@@ -148,7 +150,7 @@ class OverlayTracker:
         """Return what changed since the last call, as the parts of a frame."""
         nodes = (self._node_frame(name) for name in self._changed)
         parts = {
-            "nodes": tuple(one for one in nodes if one is not None),
+            "nodes": tuple(node for node in nodes if node is not None),
             "gone": tuple(self._removed),
             "linked": tuple(edge for edge, is_new in self._edges.items() if is_new),
             "unlinked": tuple(e for e, is_new in self._edges.items() if not is_new),

@@ -214,9 +214,9 @@ class PackedHostBuilder:
 
     def _pack(self, edges: Iterable[Any]) -> bytes:
         edges = list(edges)
-        for one in edges:
-            if not isinstance(one, Edge):
-                kind = type(one).__name__
+        for edge in edges:
+            if not isinstance(edge, Edge):
+                kind = type(edge).__name__
                 example = "Edge('view', contact)"
                 reason = f"neighbors() gives edges, as {example}, not a {kind}"
                 raise TypeError(reason)
@@ -501,9 +501,9 @@ def sum_tallies(*groups: Mapping[Any, Tally]) -> tuple[int, int]:
     """Return the total messages and bytes of the tallies."""
     messages = payload_bytes = 0
     for tallies in groups:
-        for one in tallies.values():
-            messages += one.messages
-            payload_bytes += one.payload_bytes
+        for tally in tallies.values():
+            messages += tally.messages
+            payload_bytes += tally.payload_bytes
     return messages, payload_bytes
 
 

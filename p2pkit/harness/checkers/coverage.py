@@ -77,21 +77,23 @@ def exposure(faults: Sequence[Step], ends_s: float, notes: Iterable[str]) -> Exp
     down: dict[int, float] = {}  # until when each node is down
     outage_s = 0.0
     max_down = 0
-    for one in faults:
-        until_s = min(one.ends_s, ends_s)
-        if FAULTS[one.do].takes_node_down:
-            down = {n: x for n, x in down.items() if x > one.at_s}
-            down[one.args[0]] = until_s
+    for fault in faults:
+        until_s = min(fault.ends_s, ends_s)
+        if FAULTS[fault.do].takes_node_down:
+            down = {n: x for n, x in down.items() if x > fault.at_s}
+            down[fault.args[0]] = until_s
             max_down = max(max_down, len(down))
-        if FAULTS[one.do].is_outage:
-            outage_s = max(outage_s, until_s - one.at_s)
-    killed = frozenset(one.args[0] for one in faults if FAULTS[one.do].crashes_node)
+        if FAULTS[fault.do].is_outage:
+            outage_s = max(outage_s, until_s - fault.at_s)
+    killed = frozenset(
+        fault.args[0] for fault in faults if FAULTS[fault.do].crashes_node
+    )
     return Exposure(killed, outage_s, max_down, tuple(notes))
 
 
 def describe_limits(runs: Sequence[Exposure], nodes: int, calls: Operations) -> str:
     """Say what some runs did not exercise."""
-    spared = [n for n in range(nodes) if all(n not in one.killed for one in runs)]
+    spared = [n for n in range(nodes) if all(n not in run.killed for run in runs)]
     names = ", ".join(f"n{one:02}" for one in spared[:5])
     names += f" and {len(spared) - 5:,} more" if spared[5:] else ""
     who = "any node" if len(spared) == nodes else names
@@ -101,7 +103,7 @@ def describe_limits(runs: Sequence[Exposure], nodes: int, calls: Operations) -> 
     parts += [f"an outage of more than {outage_s:.3g} s" if outage_s else "an outage"]
     parts += [f"{down + 1} nodes down at once"] if 0 < down < nodes else []
     share = calls.ok * 100 // max(1, sum(calls))
-    notes = Counter(note for one in runs for note in one.notes)
+    notes = Counter(note for run in runs for note in run.notes)
     lines = [f"In {n:,} of {len(runs):,} seeds, {note}." for note, n in notes.items()]
     last = f"Not exercised: {'; '.join(parts)}. {share}% of calls succeeded."
     return "\n".join([*lines, last])
@@ -115,7 +117,7 @@ def reached(
     sent = simulation_of(run).kinds_sent() if run.is_virtual else cluster.counters.sent
     found = {("events", type(one.event).__name__) for one in kept(run.trace)}
     found |= {("messages", name) for name in sent}
-    found |= {("faults", one.do) for one in faults}
+    found |= {("faults", fault.do) for fault in faults}
     return frozenset(found | {("aims", name) for name in hit})
 
 
@@ -123,10 +125,10 @@ def count(
     protocol: type[Any], aims: Iterable[Aim], runs: Sequence[CoverageSet]
 ) -> dict[str, dict[str, int]]:
     """Count the runs that reached each item, including items with a count of zero."""
-    counts = Counter(item for one in runs for item in one)
+    counts = Counter(item for run in runs for item in run)
     messages = getattr(getattr(protocol, "codec", None), "types", ())
     counts.update({("events", name): 0 for name in _events_of(protocol)})
-    counts.update({("messages", one.__name__): 0 for one in messages})
+    counts.update({("messages", message.__name__): 0 for message in messages})
     counts.update({("aims", name): 0 for name in aim_names(aims)})
     items = sorted(counts.items())
     found = {x: {name: n for (group, name), n in items if group == x} for x in GROUPS}

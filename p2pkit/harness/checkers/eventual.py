@@ -19,16 +19,16 @@ from p2pkit.observe.verdict import Verdict
 
 def violation(claim: str, right: int, total: int, what: str, *calls: Call) -> Verdict:
     """Return a failed verdict whose counterexample is `calls`."""
-    ends_s = (one.ended_s if one.ended_s < inf else one.began_s for one in calls)
+    ends_s = (call.ended_s if call.ended_s < inf else call.began_s for call in calls)
     detail = "\n  ".join([what, *map(str, calls)])
-    cause_s = min(max(0.0, one.began_s) for one in calls)
+    cause_s = min(max(0.0, call.began_s) for call in calls)
     evidence = {"calls": list(calls), "at_s": max(ends_s), "cause_s": cause_s}
     return Verdict(claim, right, total, detail, evidence)
 
 
 def successful_calls(calls: Iterable[Call], verb: str) -> list[Call]:
     """Return the successful calls of one method."""
-    return [one for one in calls if one.verb == verb and one.outcome == "ok"]
+    return [call for call in calls if call.verb == verb and call.outcome == "ok"]
 
 
 def canonical_json(value: Any) -> bytes:
@@ -59,7 +59,7 @@ def set_keeps_elements(calls: Sequence[Call], add: str, settled_s: float) -> Ver
     `settled_s`, and no read may contain an element that was refused or never added.
     """
     claim = "every acknowledged value reaches every node"
-    adds = {frozen(one.args[0]): one for one in calls if one.verb == add}
+    adds = {frozen(call.args[0]): call for call in calls if call.verb == add}
     known = _first_observed(calls, add)
     for element, read in known.items():
         if element not in adds:
@@ -117,12 +117,12 @@ def counter_adds_up(calls: Sequence[Call], settled_s: float) -> Verdict:
     for delta in unknown:
         possible |= {one + delta for one in possible}
     reads = _final_reads(calls, settled_s)
-    if wrong := [one for one in reads if one.result not in possible]:
+    if wrong := [read for read in reads if read.result not in possible]:
         allowed = f", and the unknown ones allow {brief(sorted(possible))}"
         what = (
             f"The acknowledged deltas add up to {sum(deltas)}"
             f"{allowed if len(possible) > 1 else ''}, but the final reads are "
-            f"{brief([one.result for one in reads])}:"
+            f"{brief([read.result for read in reads])}:"
         )
         return violation(claim, len(reads) - len(wrong), len(reads), what, wrong[0])
     if gap := _missing_final_read(calls, settled_s):

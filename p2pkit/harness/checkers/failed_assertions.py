@@ -54,7 +54,7 @@ def failure_of(error: BaseException, names: Mapping[Address, str]) -> Failure | 
         }
     records = tuple(one for one in found.values() if isinstance(one, Record))
     texts = ((name, _text(value, names)) for name, value in found.items())
-    values = [one for one in texts if not one[1].startswith("<")][:MAX_VALUES]
+    values = [text for text in texts if not text[1].startswith("<")][:MAX_VALUES]
     place = f"{Path(file).name}, line {line}, in {frame.f_code.co_name}"
     return Failure(place, source, tuple(values), records)
 

@@ -91,7 +91,7 @@ def shared_state(protocol: type[Any], before: dict[str, str]) -> Iterator[Verdic
 def _has_own_state(protocol: Any) -> bool:
     members = (x for one in protocol.__mro__ for x in vars(one).values())
     methods = filter(inspect.isfunction, members)
-    steps = (x for one in methods for x in dis.get_instructions(one))
+    steps = (x for method in methods for x in dis.get_instructions(method))
     assigned = (x.argval for x in steps if x.opname == "STORE_ATTR")
     return hasattr(protocol, "state") or "state" in assigned
 
@@ -152,12 +152,12 @@ def dead_tasks(
     """
     for name, records in errors.items():
         kind = name.partition(" ")[0]
-        expected = (one.__name__ for one in protocol.expected_errors)
+        expected = (error.__name__ for error in protocol.expected_errors)
         is_excused = kind != "OSError" and kind in expected
         if NETWORK_ERROR.search(kind):
             is_excused |= "Timeout" in kind or len(records) > nodes
             is_excused |= records[-1].at_s >= calm_until_s
-        if not is_excused and len({one.node for one in records}) >= nodes:
+        if not is_excused and len({record.node for record in records}) >= nodes:
             detail = (
                 f"A task died on every node, of {name}. If that is harmless, name the "
                 "error's own class in the adapter's expected_errors."

@@ -81,13 +81,13 @@ def linearizable(single: Single | None = None, key: Key = whole) -> Claim:
 
 def _reveals_state(model: Single, calls: list[Call]) -> bool:
     """Return whether any call's result revealed the state of the checked object."""
-    done = [one for one in calls if one.outcome == "ok"]
+    done = [call for call in calls if call.outcome == "ok"]
     if isinstance(model, Register):
         swaps = (one.result is not None for one in done if one.verb == model.cas)
         return any(one.verb == model.read for one in done) or any(swaps)
     reads = model.reads if isinstance(model, Model) else frozenset()
     succeeded = {one.verb for one in done}
-    refused = {one.verb for one in calls} - succeeded
+    refused = {call.verb for call in calls} - succeeded
     if refused & reads:
         return bool(succeeded & reads)
     return any(x.result is not None or not refused or x.verb in reads for x in done)
@@ -118,7 +118,7 @@ def last_write(register: Register | None = None, key: Key = whole) -> Claim:
 def _read_back(run: Any, register: Register) -> bool:
     """Read each written key from every live node; return whether all were read."""
     cut = {register.write: -1, register.cas: -2}  # where the values begin
-    written = [one.args[: cut[one.verb]] for one in run.history if one.verb in cut]
+    written = [call.args[: cut[call.verb]] for call in run.history if call.verb in cut]
     keys = list({args and frozen(args): args for args in written}.values())
     nodes = [one._index for one in run.alive]
     reads = [(node, register.read, args) for args in keys for node in nodes]
@@ -126,7 +126,7 @@ def _read_back(run: Any, register: Register) -> bool:
         results = run.call_many(reads, return_errors=True)
     except RequestTimeout:
         return False
-    answered = [not isinstance(one, Exception) for one in results]
+    answered = [not isinstance(result, Exception) for result in results]
     each = len(nodes)
     return all(any(answered[at * each : (at + 1) * each]) for at in range(len(keys)))
 
@@ -198,7 +198,7 @@ def _check_per_key(
             both = (x for x in parts.items() if _reads_and_writes(model, x[1]))
             evidence["keys_read"] = {repr(k): _reveals_state(model, x) for k, x in both}
         writes = (model.write, model.cas) if isinstance(model, Register) else ()
-        if writes and all(one.verb not in writes for one in calls):
+        if writes and all(call.verb not in writes for call in calls):
             evidence["caveat"] = f"the check that {name} saw no write"
         return Verdict(name, len(parts), len(parts), "", evidence)
 
@@ -206,7 +206,7 @@ def _check_per_key(
 
 
 def _reads_and_writes(model: Single, calls: list[Call]) -> bool:
-    verbs = {one.verb for one in calls}
+    verbs = {call.verb for call in calls}
     if isinstance(model, Register):
         return model.read in verbs and bool(verbs & {model.write, model.cas})
     return isinstance(model, Model) and 0 < len(verbs & model.reads) < len(verbs)
@@ -257,9 +257,9 @@ def _model(name: str, given: Any, *functions: Any) -> Single:
         names = model[1:4]
         are_names = all(isinstance(one, str) for one in names) and len(set(names)) == 3
         require(are_names, "read, write and cas must be three method names", names)
-    for one in functions:
+    for function in functions:
         wanted = "key and client must be functions such as lambda call: call.args[0]"
-        require(callable(one), wanted, one)
+        require(callable(function), wanted, function)
     return model
 
 
@@ -381,7 +381,7 @@ def budget(
         raise LabError(reason)
 
     def claim(run: Any) -> Verdict:
-        calls = [one for one in run.history if one.outcome == "ok"]
+        calls = [call for call in run.history if call.outcome == "ok"]
         name = "calls stay within their budget"
         evidence = {"operations": Operations.of(run.history)}
         if not calls:

@@ -53,7 +53,7 @@ def judge(claim: Claim, cluster: Cluster) -> Verdict:
         if "virtual time cannot be moved" in str(error):
             reason = "an invariant cannot wait, as virtual time cannot be moved in it"
             raise LabError(reason + ": list it in claims, not in always") from error
-        failure = failure_of(error, {one.address: one.name for one in cluster})
+        failure = failure_of(error, {node.address: node.name for node in cluster})
         evidence = {"failure": failure, "where": failure.place} if failure else {}
         return Verdict(name, 0, 1, str(error), evidence)
     if isinstance(found, Verdict):
@@ -138,7 +138,7 @@ def no_crash(cluster: Cluster, error: BaseException | None = None) -> Verdict:
 
 def count_attempts(history: Iterable[Call]) -> Attempts:
     """Count calls by method and outcome."""
-    return Counter([(one.verb, one.outcome) for one in history])
+    return Counter([(call.verb, call.outcome) for call in history])
 
 
 def describe_no_success(attempts: Attempts, min_calls: int = 1) -> str:

@@ -131,7 +131,9 @@ def search(actions: Sequence[Action], first: Any, key: Hashable) -> list[Call]:
             raise Undecided(reason)
     left = (one.interval for at, one in enumerate(actions) if not furthest >> at & 1)
     stuck = min(left, key=lambda one: one.end)
-    before = [one.interval for one in actions if one.interval.begin <= stuck.end]
+    before = [
+        action.interval for action in actions if action.interval.begin <= stuck.end
+    ]
     calls = [one.call for one in before if one is not stuck]
     return [*calls, stuck.call][-MAX_WITNESS:]
 

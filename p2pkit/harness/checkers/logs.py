@@ -39,7 +39,7 @@ def logs_are_consistent(
     searches = logs.unsent(), logs.find_reordered(client), logs.find_overcommits()
     if found := next(chain(logs.conflicts, *searches), None):
         return violation(PROPERTY, 0, 1, *found)
-    final = [one for one in calls if one.began_s >= settled_s]
+    final = [call for call in calls if call.began_s >= settled_s]
     verdict = _check_delivery(logs.sends, [one for one in final if one.verb == "poll"])
     return _with_commits(verdict, calls, settled_s) if verdict else verdict
 

@@ -381,10 +381,10 @@ class _OrderedModel(Model):
 def _key_orders(state: Any) -> list[list[Any]]:
     """Return the keys of each dictionary in a state or its attributes, in order."""
     parts: list[Any] = [state, *getattr(state, "__dict__", {}).values()]
-    for one in parts:
-        if isinstance(one, dict | list | tuple):
-            parts += one.values() if isinstance(one, dict) else one
-    return [list(one) for one in parts if isinstance(one, dict)]
+    for part in parts:
+        if isinstance(part, dict | list | tuple):
+            parts += part.values() if isinstance(part, dict) else part
+    return [list(part) for part in parts if isinstance(part, dict)]
 
 
 class _Access(Interval, frozen=True):
@@ -560,8 +560,8 @@ def _overlapping_zones(accesses: list[_Access]) -> list[Call]:
     have come and gone inside one.
     """
     by_value: dict[Hashable, list[_Access]] = {}
-    for one in accesses:
-        by_value.setdefault(one.value, []).append(one)
+    for access in accesses:
+        by_value.setdefault(access.value, []).append(access)
     forward: list[tuple[Any, Any, list[Call]]] = []
     backward = forward.copy()
     for part in by_value.values():
@@ -589,10 +589,10 @@ class _WriteIndex:
     def __init__(self, writes: list[_Access]) -> None:
         # By value: its writes in order, and for each the latest completion so far
         self._writes: dict[Hashable, tuple[list[_Access], list[Any]]] = {}
-        for one in writes:
-            same, ends = self._writes.setdefault(one.value, ([], []))
-            same.append(one)
-            ends.append(max(one.end, ends[-1]) if ends else one.end)
+        for write in writes:
+            same, ends = self._writes.setdefault(write.value, ([], []))
+            same.append(write)
+            ends.append(max(write.end, ends[-1]) if ends else write.end)
         self._unmodeled = (_ANY_STATE,) if _ANY_STATE in self._writes else ()
 
     def of(self, read: _Access) -> tuple[_Access | None, Any]:

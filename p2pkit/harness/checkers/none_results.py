@@ -74,7 +74,7 @@ def meaning_of_none(claim: Any, callers: tuple[CodeType, ...] = ()) -> Meaning:
         return "holds"
     asserts = [one.last_line for one in meanings if one not in results]
     asserts += _lines_that_assert(function, {function.code})
-    if asserts and max(asserts) > max(one.last_line for one in results):
+    if asserts and max(asserts) > max(result.last_line for result in results):
         return "holds"
     if asserts or "unclear" in meanings.values() or _may_end_in_success(function.code):
         return "unclear"
@@ -88,7 +88,7 @@ def _may_end_in_success(code: CodeType) -> bool:
     """
     has_computed = any(one.value is COMPUTED for one in _returns(code))
     nones = [one for one in _returns(code) if one.value is None]
-    return any(has_computed or one.follows_a_call for one in nones)
+    return any(has_computed or none.follows_a_call for none in nones)
 
 
 @lru_cache(maxsize=256)
@@ -199,7 +199,7 @@ def _callee(steps: list[Instruction], call: Instruction) -> Name:
 
 def _name_at(steps: list[Instruction], at: int) -> Name:
     attributes = takewhile(lambda x: x.opname in ATTRIBUTE_LOADS, steps[at + 1 :])
-    return steps[at].argval, *(one.argval for one in attributes)
+    return steps[at].argval, *(attribute.argval for attribute in attributes)
 
 
 def _last_line(steps: list[Instruction], step: Instruction) -> int:

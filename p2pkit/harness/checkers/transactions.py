@@ -77,10 +77,10 @@ def isolated(calls: Sequence[Call], model: str) -> Verdict:
     """
     claim = f"the transactions are {model}"
     level = MODELS[model]
-    history = _Transactions([one for one in calls if one.verb == "txn"], level)
+    history = _Transactions([call for call in calls if call.verb == "txn"], level)
     for forbidden_from, what, *numbers in history.anomalies():
         if level >= forbidden_from:
-            proof = (history.calls[one] for one in numbers)
+            proof = (history.calls[number] for number in numbers)
             return violation(claim, 0, 1, what, *proof)
     notes = ["Reads of 0 count as unwritten."] * history.has_zeros
     if not history.is_list and level >= SNAPSHOT:
@@ -95,7 +95,7 @@ def isolated(calls: Sequence[Call], model: str) -> Verdict:
             )
     if not history.has_cross_reads:
         return Verdict(claim, 0, 0, "No transaction read what another had written.")
-    done = sum(one.outcome == "ok" for one in history.calls)
+    done = sum(call.outcome == "ok" for call in history.calls)
     return Verdict(claim, done, done, " ".join(notes))
 
 
@@ -117,8 +117,8 @@ class _Transactions:
         transactions = (x.result if x.outcome == "ok" else x.args[0] for x in calls)
         self.is_list = any(
             kind == "append" or isinstance(value, list)
-            for one in transactions
-            for kind, _, value in one
+            for transaction in transactions
+            for kind, _, value in transaction
         )
         for number, call in enumerate(calls):
             for kind, key, value in call.args[0]:
@@ -311,7 +311,7 @@ def _find_cycle(graph: Graph) -> list[Vertex]:
         TopologicalSorter(graph).prepare()
     except CycleError as error:
         starts = [one for one in error.args[1] if one[1] != "end"][:MAX_CYCLE_STARTS]
-        return min((_shortest_cycle(graph, one) for one in starts), key=len)
+        return min((_shortest_cycle(graph, start) for start in starts), key=len)
     return []
 
 

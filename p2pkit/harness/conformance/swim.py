@@ -52,8 +52,8 @@ class SwimPeer:
             seen.extend(its for kind, its in _parse_probes(data_in) if kind == ACK)
             return True if number in seen else None
 
-        for one in messages:
-            self.line.socket.send(one)
+        for message in messages:
+            self.line.socket.send(message)
         self.line.ask(_swim_ping(number), read)
         return seen
 
@@ -109,7 +109,7 @@ def _ignores_other_name(peer: SwimPeer) -> None:
 @_swim_must("memberlist, compound", "every part of a compound message is handled")
 def _handles_compound(peer: SwimPeer) -> None:
     pings = _swim_ping(4), _swim_ping(5)
-    lengths = b"".join(len(one).to_bytes(2, "big") for one in pings)
+    lengths = b"".join(len(ping).to_bytes(2, "big") for ping in pings)
     both = bytes([COMPOUND, len(pings)]) + lengths + b"".join(pings)
     seen = peer.acknowledged(both, number=6)
     expect({4, 5} <= {*seen}, f"pings 4 and 5 got the acks {seen[:-1]}")

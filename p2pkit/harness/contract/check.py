@@ -138,8 +138,8 @@ def _find_contract(protocol: type[Any], name: str | None) -> Contract:
     require_protocol(protocol, (), ())
     contracts = describe(protocol).contracts
     require(bool(contracts), "the protocol's description needs contracts", protocol)
-    some = [one for one in contracts if name in (None, one.name)]
-    names = [one.name for one in contracts]
+    some = [contract for contract in contracts if name in (None, contract.name)]
+    names = [contract.name for contract in contracts]
     require(len(some) == 1, f"name must be one of {names}", name)
     [it] = some
     is_whole = (it.write is None) == (it.read is None) and bool(it.write or it.check)

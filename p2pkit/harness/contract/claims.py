@@ -167,8 +167,8 @@ class Cell:
 
     def finish(self) -> None:
         """Wait for all scripts; each of their calls has a timeout."""
-        for one in self._scripts:
-            self.cluster.run.hosts.result(one, "a script", MAX_TIMER_S)
+        for script in self._scripts:
+            self.cluster.run.hosts.result(script, "a script", MAX_TIMER_S)
         self._scripts.clear()
 
     def at_each(
@@ -202,9 +202,9 @@ class Cell:
             scripts = [contract.check and self.check, contract.write and self.write]
             if contract.keeps_writes and self.writes:
                 scripts.append(partial(self._read, [self.rng.choice(self.writes)]))
-            for one in scripts:
-                if one and self.cluster[node].state == "alive":
-                    self.begin(one, node)
+            for script in scripts:
+                if script and self.cluster[node].state == "alive":
+                    self.begin(script, node)
             self.cluster.advance(seconds / writes)
 
     def judge(self, spread_s: float) -> dict[str, Verdict]:
@@ -269,7 +269,7 @@ class Cell:
         began_s = self.cluster.now()
         futures = [self.begin(self.write, node) for _ in range(writes)]
         self.finish()
-        if any(isinstance(one.result(), P2PError) for one in futures):
+        if any(isinstance(future.result(), P2PError) for future in futures):
             return inf
         return self.cluster.now() - began_s
 
@@ -332,7 +332,7 @@ class Cell:
         turns = cycle(nodes)
         todo = {one: list[_Write]() for one in nodes}
         for write in writes:
-            others = (one for one in turns if one != write.node)
+            others = (turn for turn in turns if turn != write.node)
             for one in islice(others, min(readers, len(nodes) - (write.node in todo))):
                 todo[one].append(write)
         results = self.at_each(lambda node: self._read(todo[node.index], node), nodes)
@@ -342,10 +342,10 @@ class Cell:
     def _read(self, writes: list[_Write], node: Actor) -> Script:
         """Read writes one after the other; return a message for each that fails."""
         wrong = []
-        for one in writes:
-            what = f"{one.text} of {node.stage[one.node]}"
+        for write in writes:
+            what = f"{write.text} of {node.stage[write.node]}"
             try:
-                if not (yield from _run(self.contract, "read", node, *one[1:])):
+                if not (yield from _run(self.contract, "read", node, *write[1:])):
                     wrong.append(f"{node} does not find {what}")
             except P2PError as error:
                 wrong.append(f"{node} cannot read {what}: {error}")

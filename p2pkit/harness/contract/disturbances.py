@@ -108,7 +108,7 @@ def _turn_over(cell: Cell) -> None:
     cluster = cell.cluster
     lasts_s = 900.0
     model = Turnover(session=Memoryless(mean_s=900.0))
-    first_ids = [one.id for one in cluster]
+    first_ids = [node.id for node in cluster]
     if not has_fixed_topology(cluster.protocol_class, cell.contract):
         with cluster.churn(model):
             cell.work(lasts_s, writes=24)
@@ -146,7 +146,7 @@ def _nemesis(cell: Cell) -> None:
         at_once = (len(cluster) - 1) // 2
         injector = AimInjector(cluster.run, mix.aims, cell.rng, at_once, MAX_COPIES)
         cell.work(mix.lasts_s)
-        faults += sum(not FAULTS[one.do].sets_latency for one in injector.steps)
+        faults += sum(not FAULTS[step.do].sets_latency for step in injector.steps)
         if rounds >= MIN_NEMESIS_ROUNDS and faults >= MIN_FAULTS:
             return
     reason = f"the nemesis injected only {faults} faults in {MAX_NEMESIS_ROUNDS} rounds"
@@ -161,8 +161,8 @@ def _nemesis_trial(protocol: type[Any], contract: Contract, nodes: int) -> Trial
         cell.set_up(cell.alive())
         cell.judge(SPREAD_S)
         seen: dict[str, list[tuple[Any, ...]]] = {}
-        for one in cluster.history:
-            seen.setdefault(one.verb, []).append(one.args)
+        for call in cluster.history:
+            seen.setdefault(call.verb, []).append(call.args)
     calls = {
         verb: partial(lambda some, rng: rng.choice(some), some)
         for verb, some in (seen or {"inspect": [()]}).items()

@@ -52,7 +52,9 @@ class Explorer:
         self._earlier_work = self.work
         self.system = system = System(self._searched, self._tables, self._tracking)
         self.properties = {one: set[State]() for one in properties_of(system)}
-        self.assumptions = [Assumption(one, system) for one in self.setup.assumptions]
+        self.assumptions = [
+            Assumption(assumption, system) for assumption in self.setup.assumptions
+        ]
         self.excluded = set[State]()
 
     def _visit(self) -> Iterator[Replayed | None]:
@@ -78,7 +80,7 @@ class Explorer:
 
     def _is_assumed(self, state: State) -> bool:
         """Return whether the assumptions hold; they never excuse an exception."""
-        if all(one.holds(state) for one in self.assumptions):
+        if all(assumption.holds(state) for assumption in self.assumptions):
             return True
         return any(own.crash for own in state.nodes)
 

@@ -334,12 +334,14 @@ _READERS: dict[type, Reader] = {
 def global_ids(protocol: type) -> frozenset[int]:
     """Return the ids of the attributes of a class, and of its methods' globals."""
     attributes = [one for base in protocol.__mro__ for one in vars(base).values()]
-    methods = [getattr(one, "__wrapped__", one) for one in attributes]
-    modules = (one.__globals__ for one in methods if isinstance(one, FunctionType))
+    methods = [getattr(attribute, "__wrapped__", attribute) for attribute in attributes]
+    modules = (
+        method.__globals__ for method in methods if isinstance(method, FunctionType)
+    )
     found = [*attributes, *(one for module in modules for one in module.values())]
     by_identity: Any = object.__eq__
     sentinels = [one for one in found if type(one).__eq__ is by_identity]
-    _CONSTANTS.update((id(one), one) for one in sentinels)
+    _CONSTANTS.update((id(sentinel), sentinel) for sentinel in sentinels)
     return frozenset(map(id, sentinels))
 
 

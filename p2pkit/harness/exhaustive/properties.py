@@ -141,7 +141,7 @@ class ClusterView:
                 result = RequestTimeout(f"a search cannot wait for {verb}()")
             if ending == "returns":
                 times_s = [
-                    x for one in self.history for x in (one.began_s, one.ended_s)
+                    x for call in self.history for x in (call.began_s, call.ended_s)
                 ]
                 at_s = ENTRY_S + max((x for x in times_s if x < inf), default=0.0)
                 self._own_calls.append(
@@ -360,7 +360,7 @@ def properties_of(system: System) -> list[Property]:
     trial = system.setup.trial
     return [
         *(Property(one, system, is_invariant=True) for one in trial.always),
-        *(Property(one, system, is_invariant=False) for one in trial.claims),
+        *(Property(claim, system, is_invariant=False) for claim in trial.claims),
     ]
 
 

@@ -155,7 +155,7 @@ class Exploration:
         if self.never_reached and self.counterexample is None:
             lines.append(f"Never reached: {', '.join(self.never_reached)}.")
         if self.counterexample is None:
-            lines += (f"A call may never end. {one}" for one in self.stuck_calls)
+            lines += (f"A call may never end. {call}" for call in self.stuck_calls)
         return "\n".join(lines)
 
     def _headline(self) -> str:

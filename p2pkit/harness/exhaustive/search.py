@@ -207,15 +207,15 @@ class _Search:
 
     def _round(self) -> Iterator[tuple[Explorer, int]]:
         self._rungs = [
-            one
-            for one in self._rungs
-            if not one.is_done and not self._is_covered(one.setup.bounds)
+            rung
+            for rung in self._rungs
+            if not rung.is_done and not self._is_covered(rung.setup.bounds)
         ]
         while self._higher and len(self._rungs) < RUNGS_AT_ONCE:
             if not self._is_covered(bounds := self._higher.pop(0)):
                 self._rungs.append(self._exhaustive(bounds))
-        yield from ((one, TURN) for one in self._rungs)
-        yield from ((one, 4 * TURN) for one in self._walkers)
+        yield from ((rung, TURN) for rung in self._rungs)
+        yield from ((walker, 4 * TURN) for walker in self._walkers)
 
     def _is_covered(self, bounds: Bounds) -> bool:
         return any(ladder.covers(one, bounds) for one in self._completed)
@@ -256,7 +256,7 @@ class _Search:
         graph = (explorer if isinstance(explorer, Exhaustive) else self._goal).graph
         doubts = list(self._doubts())
         reasons = [self._cut_off, *_undecided(self._goal), *doubts]
-        if self._cut_off and (walks := sum(one.walks for one in self._walkers)):
+        if self._cut_off and (walks := sum(walker.walks for walker in self._walkers)):
             reasons.insert(1, f"Random walks: {walks:,}.")
         if self._doubtful:
             reasons = [self._doubtful]

@@ -45,14 +45,16 @@ class Setup(NamedTuple):
     @property
     def loses_messages(self) -> bool:
         """Whether the trial claims to survive lost messages."""
-        options = (one.chaos_option for one in FAULTS.values() if one.loses_messages)
+        options = (
+            fault.chaos_option for fault in FAULTS.values() if fault.loses_messages
+        )
         return any(getattr(self.trial.chaos, option, 0) for option in options)
 
     def contacts(self, node: int, running: Sequence[int]) -> tuple[Address, ...]:
         """Return the addresses that a node joins through."""
         others = [one for one in running if one != node][:BOOTSTRAP_PEERS]
         peers = others if self.adjacency is None else self.adjacency[node]
-        return tuple(self.specs[one].me.address for one in peers)
+        return tuple(self.specs[peer].me.address for peer in peers)
 
 
 def refusal(protocol: type, why: str) -> LabError:
@@ -85,12 +87,12 @@ def setup_of(trial: Any, bounds: Bounds) -> Setup:
     with Cluster(trial.protocol, bounds.nodes, seed=bounds.seed, **options) as cluster:
         run = cluster.run
         config = cluster.config
-    indices = {one.address: one.index for one in run.records}
+    indices = {record.address: record.index for record in run.records}
     specs = [
         NodeSpec(trial.protocol, config, Contact(x.id, x.address), indices, bounds.seed)
         for x in run.records
     ]
-    names = [one.name for one in run.records]
+    names = [record.name for record in run.records]
     bind = partial(_bind, run)
     workload = _workload_of(trial, bounds, bind)
     return Setup(trial, bounds, names, specs, run.adjacency, bind, workload)

@@ -32,7 +32,7 @@ class Tracking:
     def has_event(self, kind: type) -> bool:
         """Return whether the log keeps the events of a class."""
         return any(
-            base in self.events or any(redefines(one, base) for one in self.events)
+            base in self.events or any(redefines(event, base) for event in self.events)
             for base in kind.__mro__
         )
 

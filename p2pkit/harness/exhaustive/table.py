@@ -154,7 +154,7 @@ class NodeTable:
             after = NodeState(node, key, (state, stimulus, choices))
             if key and self._merges:
                 self._states[key] = after
-        outputs = tuple((*one[:-1], Value(one[-1])) for one in ctx.outputs)
+        outputs = tuple((*output[:-1], Value(output[-1])) for output in ctx.outputs)
         reached = frozenset(ctx.reached)
         reached = self._coverages.setdefault(reached, reached)
         reaction = Reaction(after, tuple(ctx.sent), outputs, choices, reached)

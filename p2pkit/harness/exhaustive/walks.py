@@ -209,7 +209,9 @@ class Walker(Explorer):
             state = step.after
             yield step
             has_crashed = any(own.crash for own in state.nodes)
-            if has_crashed or any(fails(one.verdict(state)) for one in invariants):
+            if has_crashed or any(
+                fails(invariant.verdict(state)) for invariant in invariants
+            ):
                 return
 
     def _confirmed(self, steps: list[Transition]) -> Replayed | None:

@@ -245,7 +245,7 @@ class AimInjector:
             return node
         if aim.node == "peer" and peer is not None:
             return peer
-        alive = (one.index for one in self.run.records if one.state == "alive")
+        alive = (record.index for record in self.run.records if record.state == "alive")
         fitting = [one for one in alive if self._matches(aim.node, one, node)]
         return self.rng.choice(fitting) if fitting else None
 
@@ -284,7 +284,7 @@ class AimInjector:
         fault = FAULTS[step.do]
         records = self.run.records
         if fault.takes_node_down:
-            down = {one.index for one in records if one.state != "alive"}
+            down = {record.index for record in records if record.state != "alive"}
             active = (self.steps[one.index] for one in self._active.values())
             due = (one for one in active if FAULTS[one.do].waits_for_sync)
             down |= {one.nodes[0] for one in due}  # or about to be
@@ -293,7 +293,7 @@ class AimInjector:
         if fault.copies_messages and self.run.is_virtual:
             if self._copies_left <= 0:
                 return
-            pair = tuple(records[one].address for one in reversed(step.nodes))
+            pair = tuple(records[node].address for node in reversed(step.nodes))
             in_flight = simulation_of(self.run).scheduler.deliveries()
             self._copies_left -= len({id(x[4]) for x in in_flight if x[2:4] == pair})
         self._injected[number].append(step)

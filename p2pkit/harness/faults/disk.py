@@ -173,8 +173,8 @@ class Durability:
 
         def power_off(saved: bytes, losses: list[WriteLost]) -> None:
             nonlocal restarts
-            for one in losses:
-                simulation_of(run).nodes[record.name].emit(one)
+            for loss in losses:
+                simulation_of(run).nodes[record.name].emit(loss)
             run.kill(record)
             record.disk = saved
             restarts = record.restarts

@@ -73,7 +73,10 @@ class DeliveryLog:
         self.seed = crc32(seed.encode())
         self.rng = FastRandom()
         self.default = None if usual_s is None else Fate((usual_s,))
-        self.overrides = {one[:3]: Fate(one[3], "lost", one[4]) for one in overrides}
+        self.overrides = {
+            override[:3]: Fate(override[3], "lost", override[4])
+            for override in overrides
+        }
         self.links: dict[tuple[Address, Address], LinkLog] = {}
         # For each message in `odd`: its send time, and its index at that time
         self.sent: dict[tuple[Address, Address, int], tuple[float, int]] = {}

@@ -140,7 +140,7 @@ class Nemesis(msgspec.Struct, frozen=True, kw_only=True):
     def _enabled(self) -> list[Fault]:
         """Return the kinds of fault that are switched on, by rank."""
         faults = sorted(FAULTS.values(), key=lambda one: one.rank)
-        return [one for one in faults if getattr(self, one.nemesis_option, False)]
+        return [fault for fault in faults if getattr(self, fault.nemesis_option, False)]
 
     def _draw_long_outage(self, seed: int, survey: ProtocolProfile) -> FaultMix | None:
         """Return the mix of a seed that has one long outage; None for other seeds.
@@ -149,7 +149,7 @@ class Nemesis(msgspec.Struct, frozen=True, kw_only=True):
         """
         lengths = [n for (rest, by), n in LONG_OUTAGES.items() if seed % by == rest]
         faults = sorted(self._enabled(), key=lambda one: one.long_outage_rank)
-        kinds = [one.name for one in faults if one.long_outage_rank]
+        kinds = [fault.name for fault in faults if fault.long_outage_rank]
         if not (lengths and kinds and survey.sets_duration):
             return None
         rng = seeded(seed, "nemesis", "outage")

@@ -50,7 +50,9 @@ def kind_of(message: Any) -> str:
     ('vote', 'vote', 'bytes')
     """
     if isinstance(message, dict):
-        named = next((message[one] for one in TYPE_FIELDS if one in message), None)
+        named = next(
+            (message[field] for field in TYPE_FIELDS if field in message), None
+        )
         return named if isinstance(named, str) else "dict"
     data = message if isinstance(message, bytes) else getattr(message, "data", None)
     found = isinstance(data, bytes) and data[:1] == b"{" and _JSON_TYPE.search(data)
@@ -103,7 +105,7 @@ class Signals(Observer):
         super().__init__(run)
         self._on = on
         self._wanted = None if wanted is None else set(wanted)
-        self._index = {one.address: one.index for one in run.records}
+        self._index = {record.address: record.index for record in run.records}
         self._states: dict[str, tuple[Any, dict[str, Any]]] = {}
         self._cause: tuple[Node | None, float, str] = None, 0.0, ""
         self._latest: tuple[Node | None, float, str] = self._cause

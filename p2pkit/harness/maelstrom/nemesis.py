@@ -28,7 +28,7 @@ class Outage(Step, frozen=True):
     is_ring: bool = False
 
     def __str__(self) -> str:
-        who = ", ".join(self.names[one] for one in self.args)
+        who = ", ".join(self.names[arg] for arg in self.args)
         what = f"{self.do} {who}"
         if self.is_ring:
             what = f"partition into overlapping majorities along the ring {who}"
@@ -41,8 +41,10 @@ class Outage(Step, frozen=True):
         if self.do != "cut":
             super().begin(run)
             return
-        chosen = [run.records[one].address for one in self.args]
-        others = {one.address for one in run.records[: len(self.names)]} - set(chosen)
+        chosen = [run.records[arg].address for arg in self.args]
+        others = {record.address for record in run.records[: len(self.names)]} - set(
+            chosen
+        )
         rules: list[Rule] = [Partition([chosen, others])]
         if self.is_ring:
             size = len(chosen)
@@ -96,7 +98,7 @@ def draw_outages(
     size = len(names)
     found = list[Outage]()
     minority = max(1, (size - 1) // 2)
-    for kind in (one for one in NEMESES if one in kinds):
+    for kind in (nemese for nemese in NEMESES if nemese in kinds):
         for at_s, lasts_s in _fault_periods(rng, interval_s, until_s):
             if kind == "partition":
                 shapes = [1, max(1, (size - 1) // 3), size // 2] + [size] * (size > 3)

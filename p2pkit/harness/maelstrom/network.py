@@ -173,7 +173,7 @@ class Network:
     @property
     def names(self) -> dict[Address, str]:
         """The name of each node and service, by its address."""
-        return {one.address: one.name for one in self.cluster.run.records}
+        return {record.address: record.name for record in self.cluster.run.records}
 
     def now(self) -> float:
         """Return the seconds since the processes were started."""

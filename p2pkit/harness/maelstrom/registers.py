@@ -33,11 +33,11 @@ _MONOTONIC = history.monotonic_reads(key=_key, client=history.whole)
 
 def linearizable(calls: Sequence[Call]) -> Verdict:
     """Check ``read(key)``, ``write(key, value)`` and ``cas(key, old, new)``."""
-    originals = {one.began_seq: one for one in calls}
+    originals = {call.began_seq: call for call in calls}
     written = Counter((x.args[0], x.args[-1]) for x in calls if x.verb != "read")
     repeating = {key for (key, _), times in written.items() if times > 1}
-    unique = _resolve_unknown([one for one in calls if _key(one) not in repeating])
-    every = unique + [one for one in calls if _key(one) in repeating]
+    unique = _resolve_unknown([call for call in calls if _key(call) not in repeating])
+    every = unique + [call for call in calls if _key(call) in repeating]
     kept = {one.began_seq for one in every}
     unchecked = sum(x.outcome == "ok" and x.began_seq not in kept for x in calls)
     found = Verdict(PROPERTY, 0, 0)

@@ -74,8 +74,8 @@ class Result(NamedTuple):
         """Return the content of ``results.json``."""
         played = self.played
         by_verb = {}
-        for verb in sorted({one.verb for one in played.history}):
-            calls = [one for one in played.history if one.verb == verb]
+        for verb in sorted({call.verb for call in played.history}):
+            calls = [call for call in played.history if call.verb == verb]
             took_s = [x.ended_s - x.began_s for x in calls if x.outcome == "ok"]
             latency = {"latency_ms": quantiles_ms(took_s)}
             by_verb[verb] = Operations.of(calls)._asdict() | latency
@@ -84,8 +84,12 @@ class Result(NamedTuple):
             "outcome": played.outcome,
             "seed": played.case.seed,
             "verdicts": [
-                {"claim": one.claim, "outcome": one.outcome, "detail": one.detail}
-                for one in played.verdicts
+                {
+                    "claim": verdict.claim,
+                    "outcome": verdict.outcome,
+                    "detail": verdict.detail,
+                }
+                for verdict in played.verdicts
             ],
             "operations": self.operations,
             "rate_hz": round(self.rate_hz, 1),
@@ -127,7 +131,7 @@ class Result(NamedTuple):
         """Return the measurements, the verdicts, the files, and the outcome."""
         parts = [
             "\n".join(self.measurements()),
-            "\n".join(one.line() for one in self.played.verdicts),
+            "\n".join(verdict.line() for verdict in self.played.verdicts),
             f"Report: {self.folder / 'report.html'}\n"
             f"Node logs: {self.folder / 'node-logs'}\n"
             f"{OUTCOME_LABELS[self.played.outcome]}",
@@ -140,8 +144,8 @@ class Result(NamedTuple):
         folder = self.folder
         text = msgspec.json.format(msgspec.json.encode(self.statistics()))
         (folder / "results.json").write_bytes(text + b"\n")
-        events = [(one.at_s, str(one)) for one in played.case.steps]
-        events += [(one.began_s, str(one)) for one in played.history]
+        events = [(step.at_s, str(step)) for step in played.case.steps]
+        events += [(call.began_s, str(call)) for call in played.history]
         lines = "".join(f"{line}\n" for _, line in sorted(events))
         (folder / "history.txt").write_text(lines, encoding="utf-8")
         sections = [("Measurements", "\n".join(self.measurements()))]

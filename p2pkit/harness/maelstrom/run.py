@@ -106,7 +106,7 @@ def run_test(
     stalls_s = [one - clients.began_s for one in network.stalls_s]
     is_quiet = network.backlog_s - clients.began_s < settled_s - options.recovery_s / 2
     calm_s = inf if faults or by_hand else clients.until_s
-    applied = [one for one in faults if one.at_s <= ended_s]
+    applied = [fault for fault in faults if fault.at_s <= ended_s]
     verdicts = verdicts or [
         Verdict(NO_CRASH_CLAIM, 1, 1),
         *_check_history(workload, calls, settled_s, is_quiet),
@@ -114,7 +114,7 @@ def run_test(
         *_check_answered(calls, clients.stray_hint, calm_s),
         *_check_recovery(calls, applied, options.recovery_s),
     ]
-    used = {*options.nodes, *(one.target for one in flights)}
+    used = {*options.nodes, *(flight.target for flight in flights)}
     names = {address: name for address, name in names.items() if name in used}
     steps = sort_steps(one for one in (*faults, *by_hand) if one.at_s <= ended_s)
     case = Case(options.seed, len(options.nodes), steps)
@@ -156,8 +156,8 @@ def _run_phases(
         network.max_lag_s = 0.0
         network.stalls_s = []
         follow(network.cluster.run, faults)
-        for one in faults:
-            network.after(one.at_s, partial(say, str(one)))
+        for fault in faults:
+            network.after(fault.at_s, partial(say, str(fault)))
     network.run_until(clients.is_done)
     if workload.final is None:
         if faults:
@@ -204,12 +204,12 @@ def _check_availability(
         cases = len(calls) if counts.ok == len(calls) else 1
         return [Verdict(claim, cases, cases, f"{counts}.")]
     blamed = [
-        one
-        for one in calls
-        if one.outcome != "ok"
+        call
+        for call in calls
+        if call.outcome != "ok"
         and (
-            one.result in (IS_DOWN, IS_STARTING)
-            or all(abs(at_s - one.began_s) > TIMEOUT_S for at_s in stalls_s)
+            call.result in (IS_DOWN, IS_STARTING)
+            or all(abs(at_s - call.began_s) > TIMEOUT_S for at_s in stalls_s)
         )
     ]
     if (len(calls) - len(blamed)) / len(calls) >= wanted:
@@ -283,8 +283,8 @@ def _check_recovery(
 
     A fault after the first counts if calls went on for `recovery_s` without another.
     """
-    for number, since_s in enumerate(sorted(one.ends_s for one in faults)):
-        later = [one for one in calls if one.began_s > since_s]
+    for number, since_s in enumerate(sorted(fault.ends_s for fault in faults)):
+        later = [call for call in calls if call.began_s > since_s]
         last_s = max((one.began_s for one in later), default=since_s)
         until_s = min([last_s, *(x.at_s for x in faults if x.ends_s > since_s)])
         if number and until_s - since_s < recovery_s:

@@ -114,7 +114,7 @@ class Echo(Workload):
 
     def check(self, calls: Sequence[Call], settled_s: float) -> list[Verdict]:
         claim = "every echo returns its payload"
-        due = [one for one in calls if one.outcome == "ok" or not self.has_outages]
+        due = [call for call in calls if call.outcome == "ok" or not self.has_outages]
         if wrong := [x for x in due if x.outcome != "ok" or x.result != x.args[0]]:
             what = "The first that does not:"
             right = len(due) - len(wrong)
@@ -185,7 +185,7 @@ class Broadcast(GSet):
 
     def setup(self) -> Request:
         names = self.options.nodes
-        neighbors: dict[str, list[str]] = {one: [] for one in names}
+        neighbors: dict[str, list[str]] = {name: [] for name in names}
         for a, b in TOPOLOGIES[self.options.topology](len(names)):
             neighbors[names[a]].append(names[b])
             neighbors[names[b]].append(names[a])
@@ -320,7 +320,7 @@ class Transactions(Workload):
         yield Request("txn", {"txn": steps}, "txn", self._form)
 
     def check(self, calls: Sequence[Call], settled_s: float) -> list[Verdict]:
-        return [isolated(calls, one) for one in self.options.consistency_models]
+        return [isolated(calls, model) for model in self.options.consistency_models]
 
 
 class Kafka(Workload):

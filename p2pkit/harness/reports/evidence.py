@@ -101,8 +101,8 @@ def write(
 
 def _is_complete(overlay: Snapshot) -> bool:
     """Return whether a graph is trivial: all live nodes are linked, or none are."""
-    alive = {one.address for one in overlay.alive}
-    known = [{x.to.address for x in one.edges} for one in overlay.alive]
+    alive = {node.address for node in overlay.alive}
+    known = [{x.to.address for x in node.edges} for node in overlay.alive]
     return not any(known) or all(len(alive - one) <= 1 for one in known)
 
 
@@ -176,7 +176,7 @@ def _executed_source(trial: Trial, case: Case) -> str:
 def _source_files(protocol: type[Any]) -> set[str]:
     """Return the source files of a protocol's class and its bases."""
     bases = (x for x in protocol.__mro__ if x is not Protocol and x.__module__ != AIO)
-    values = (value for one in bases for value in vars(one).values())
+    values = (value for base in bases for value in vars(base).values())
     return {unwrap(x).__code__.co_filename for x in values if isfunction(x)}
 
 
@@ -229,8 +229,12 @@ def _event_log(trial: Trial, seed: int) -> list[tuple[float, str, bytes]]:
     """Return all messages and events of a run, in time order."""
     played = trial.play(seed, watched=True)
     events = [
-        (one.at_s, f"{one.source} sends {one.kind} to {one.target}", one.data)
-        for one in played.flights
+        (
+            flight.at_s,
+            f"{flight.source} sends {flight.kind} to {flight.target}",
+            flight.data,
+        )
+        for flight in played.flights
     ]
     events += [
         (one.at_s, f"{one.node} emits {type(one.event).__name__}", canonical(one.event))

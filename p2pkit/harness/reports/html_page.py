@@ -63,14 +63,14 @@ def render_page(timeline: Timeline, more: Iterable[str]) -> str:
     svg = overview.svg(live=True)
     texts = [SpaceTime(overview).text(i + 1) for i in range(len(overview.arrows))]
     verdicts = played.wrong or played.undecided
-    claims = "; ".join(one.claim for one in verdicts)
+    claims = "; ".join(verdict.claim for verdict in verdicts)
     title = TITLES[played.outcome] + claims
     steps = played.told()
     above = [
         STYLE,
         f"<h1>{escape(title)}</h1>",
-        *(f'<p class="verdict">{escape(one.line())}</p>' for one in verdicts),
-        *(f"<pre>{escape(str(one))}</pre>" for one in played.failures),
+        *(f'<p class="verdict">{escape(verdict.line())}</p>' for verdict in verdicts),
+        *(f"<pre>{escape(str(failure))}</pre>" for failure in played.failures),
         f"<p>Operations: {played.operations}.</p>",
         section("Steps", steps, is_open=steps.count("\n") <= MAX_STEPS),
         *_anomalies_html(timeline),
@@ -152,7 +152,7 @@ def _states_html(timeline: Timeline) -> Iterator[str]:
     rows = ["".join(f"<th>{escape(one)}</th>" for one in ("attribute", *titles))]
     for name in names:
         values = (truncate(format_value(x.values.get(name)), 1000) for x in states)
-        cells = "".join(f"<td>{escape(one)}</td>" for one in values)
+        cells = "".join(f"<td>{escape(value)}</td>" for value in values)
         rows.append(f"<th>{escape(name)}</th>{cells}")
-    table = f"<table>{''.join(f'<tr>{one}</tr>' for one in rows)}</table>"
+    table = f"<table>{''.join(f'<tr>{row}</tr>' for row in rows)}</table>"
     yield table if len(states) <= MAX_COLUMNS else _collapsible("Show", table)

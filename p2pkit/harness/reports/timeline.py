@@ -88,7 +88,7 @@ class Timeline:
         evidence = [one.evidence for one in played.wrong]
         self.calls = [call for one in evidence for call in one.get("calls", ())]
         failures = played.failures
-        self.records = [record for one in failures for record in one.records]
+        self.records = [record for failure in failures for record in failure.records]
         times_s = [one.get("at_s", inf) for one in evidence]
         times_s += [max(x.at_s for x in y.records) for y in failures if y.records]
         self.broke_s = min(times_s, default=inf) - played.began_s
@@ -100,13 +100,13 @@ class Timeline:
         """Return a window that ends at the violation and is short enough to show."""
         played = self.played
         last_s = self.broke_s
-        calls_s = sorted(one.began_s for one in played.history)
+        calls_s = sorted(call.began_s for call in played.history)
         if last_s == inf and self.calls:
-            last_s = max(one.began_s for one in self.calls)
+            last_s = max(call.began_s for call in self.calls)
         elif last_s == inf and len(calls_s) > MAX_CALLS and not played.states:
             last_s = calls_s[MAX_CALLS]
         first_s = 0.0
-        sent_s = [one.at_s for one in played.flights]
+        sent_s = [flight.at_s for flight in played.flights]
         for times_s, most in (calls_s, MAX_CALLS), (sent_s, MAX_MESSAGES):
             before_s = [one for one in times_s if one < last_s]
             if len(before_s) > most:
@@ -194,7 +194,7 @@ class Timeline:
     @property
     def has_state(self) -> bool:
         """Whether any node state was recorded other than at a start or while down."""
-        return any(not (one.is_new or one.is_down) for one in self.played.states)
+        return any(not (state.is_new or state.is_down) for state in self.played.states)
 
     def _lines(self) -> Iterator[_Entry]:
         """Yield all lines, causes before effects."""
@@ -250,7 +250,9 @@ class Timeline:
         for state, remarks, matters in self._changes:
             if causes := waiting.get((state.at_s, state.node, state.cause)):
                 yield causes.pop(0)
-            yield from ((state.at_s, state.node, *one, matters) for one in remarks)
+            yield from (
+                (state.at_s, state.node, *remark, matters) for remark in remarks
+            )
         for rest in waiting.values():
             yield from rest
 

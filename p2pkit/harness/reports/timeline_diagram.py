@@ -49,9 +49,9 @@ class Overview(Chart):
         times_s = {one.at_s for one in notable} or {timeline.first_s}
         last_s = max(times_s)
         hops = [x for x in timeline.hops if x.flight.at_s <= last_s]
-        for one in hops:  # both ends of a message that changed something
-            if one.flight.heard_s in times_s and one.flight.sent_s is not None:
-                times_s.add(max(timeline.first_s, one.flight.sent_s))
+        for hop in hops:  # both ends of a message that changed something
+            if hop.flight.heard_s in times_s and hop.flight.sent_s is not None:
+                times_s.add(max(timeline.first_s, hop.flight.sent_s))
         self._times_s = sorted(times_s)
         arrows = {
             Arrow(x.sent_s, x.heard_s, x.source, x.target, kind, x.lost, body): mark
@@ -119,8 +119,10 @@ class Overview(Chart):
                 continue
             x = self.x(step.at_s)
             far = self.x(min(until_s, self._times_s[-1]))
-            victims = [nodes[one] for one in step.nodes if nodes[one] in self.lanes]
-            tops = [self._y(one) - half + 2 for one in victims] or [self._top - 14.0]
+            victims = [nodes[node] for node in step.nodes if nodes[node] in self.lanes]
+            tops = [self._y(victim) - half + 2 for victim in victims] or [
+                self._top - 14.0
+            ]
             high = self._lane - 4.0 if victims else 13.0
             for y in tops[: 1 if until_s == step.at_s else None]:
                 yield box(

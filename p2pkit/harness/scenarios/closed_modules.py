@@ -24,7 +24,7 @@ def is_within(module: str, places: Iterable[str]) -> bool:
     >>> is_within("json.decoder", ["json"]), is_within("jsonx", ["json"])
     (True, False)
     """
-    return any(f"{module}.".startswith(f"{one}.") for one in places)
+    return any(f"{module}.".startswith(f"{place}.") for place in places)
 
 
 def homes(found: Any, own: str) -> Iterator[str]:
@@ -86,8 +86,8 @@ def _dependencies(function: FunctionType) -> list[Any]:
 
 def _names_in(code: CodeType) -> Iterator[str]:
     yield from code.co_names
-    for one in code.co_consts:
-        if isinstance(one, CodeType):
-            yield from _names_in(one)
-        elif isinstance(one, str) and one.startswith(f"{PACKAGE}."):
-            yield one  # for imports that name the module in a string
+    for const in code.co_consts:
+        if isinstance(const, CodeType):
+            yield from _names_in(const)
+        elif isinstance(const, str) and const.startswith(f"{PACKAGE}."):
+            yield const  # for imports that name the module in a string

@@ -130,7 +130,7 @@ def _code_run(tracer: LineTracer, playback: Playback, ids: IdFormat | None) -> C
 
 def _is_idle(step: Step) -> bool:
     """Return whether a timer of the base class did no more than set the next."""
-    only_timers = all(one.kind == "timer" for one in step.effects)
+    only_timers = all(effect.kind == "timer" for effect in step.effects)
     return step.cause.kind == "timer" and not step.lines and only_timers
 
 

@@ -150,16 +150,18 @@ class Verdict(msgspec.Struct, frozen=True):
         >>> Verdict().share
         0.0
         """
-        weights = sum(one.weight for one in self.findings)
+        weights = sum(finding.weight for finding in self.findings)
         if self.stopped or not weights:
             return 0.0
-        return sum(one.weight * one.share for one in self.findings) / weights
+        return (
+            sum(finding.weight * finding.share for finding in self.findings) / weights
+        )
 
     @property
     def passed(self) -> bool:
         """Whether every property holds in full."""
         is_checked = bool(self.findings) and not self.stopped
-        return is_checked and all(one.holds for one in self.findings)
+        return is_checked and all(finding.holds for finding in self.findings)
 
 
 def ask(
@@ -194,7 +196,10 @@ def told_once(verdict: Verdict) -> Verdict:
     The score is zero either way. This avoids repeating the same message for a part that
     is not written yet.
     """
-    reports = {(one.expected, one.measured, one.hint) for one in verdict.findings}
+    reports = {
+        (finding.expected, finding.measured, finding.hint)
+        for finding in verdict.findings
+    }
     if len(verdict.findings) < 2 or len(reports) > 1:
         return verdict
     [(expected, error, lines)] = reports

@@ -135,15 +135,15 @@ class Journal:
         back = {name: address for address, name in self.names.items()}
         sightings = [
             Sighting(
-                one.at_s,
-                one.node,
-                back.get(one.peer, (one.peer, 0)),
-                one.way,
-                type(one.message).__name__ if one.message is not None else "",
-                one.data,
-                "lost" if one.way == "lost" else "",
+                entry.at_s,
+                entry.node,
+                back.get(entry.peer, (entry.peer, 0)),
+                entry.way,
+                type(entry.message).__name__ if entry.message is not None else "",
+                entry.data,
+                "lost" if entry.way == "lost" else "",
             )
-            for one in self.entries
+            for entry in self.entries
         ]
         return pair(sightings, self.name_of)
 

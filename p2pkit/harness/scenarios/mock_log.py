@@ -44,4 +44,4 @@ def line_of(
 
 def told(entries: Sequence[LogEntry]) -> list[LogEntry]:
     """Return the entries that a verdict lists: neither queries nor waits."""
-    return [one for one in entries if one.kind not in ("query", "wait")]
+    return [entry for entry in entries if entry.kind not in ("query", "wait")]

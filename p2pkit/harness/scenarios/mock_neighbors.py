@@ -326,7 +326,7 @@ class OneNode:
             ids |= self._peer_ids | {OWN_ADDRESS: self.ctx.me.id}
         nodes = [NodeFrame(name, ids[x], x, "alive") for x, name in names.items()]
         if self._ids is None:
-            links = [(OWN_NAME, one.name) for one in nodes[1:]]
+            links = [(OWN_NAME, node.name) for node in nodes[1:]]
             playback = Playback(nodes, marks, links)
         else:
             own = 0.0, OWN_NAME, OWN_NAME, HUES["orange"], ""
@@ -340,12 +340,12 @@ class OneNode:
         for entry in told(self.ctx.log[part])[:1]:
             if entry.kind == "call":
                 _, args = entry.value
-                return next((one for one in args if type(one) is int), None)
+                return next((arg for arg in args if type(arg) is int), None)
             return getattr(entry.value, "key", getattr(entry.value, "target", None))
         return None
 
     def _lines(self, entries: Iterable[LogEntry]) -> list[str]:
-        return [line_of(one, self.name_of, self._ids) for one in entries]
+        return [line_of(entry, self.name_of, self._ids) for entry in entries]
 
 
 def listed(said: Iterable[Said], node: OneNode) -> str:

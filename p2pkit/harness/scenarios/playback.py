@@ -111,7 +111,7 @@ class Playback:
             id_bits=ids.shown_bits
         )  # where a view looks for it
         start = self._recorded[0]
-        places = {one.name: ids.fraction(one.id) for one in self._nodes}
+        places = {node.name: ids.fraction(node.id) for node in self._nodes}
         looks = {x.name: NodeLook(0.0) for x in self._nodes if x.state != "foreign"}
         looks |= start.looks
         legend = start.legend or Legend()
@@ -127,13 +127,13 @@ class Playback:
     def _add_looks(self, labels: list[Label]) -> None:
         """Show each label from the first frame at or after its time."""
         frames = self._recorded
-        ids = {one.name: one.id for one in self._nodes}
+        ids = {node.name: node.id for node in self._nodes}
         id_space = 1 << max(ids.values()).bit_length()
         colors = {state: color for _, _, state, color, _ in labels}
         if labels[-1][0] > self.now():  # such as the effect of the last message
             frames.append(Frame(number=len(frames) + 1, at_s=labels[-1][0]))
         # As in a cluster, every member has a look from the start: views rely on it.
-        members = (one.name for one in self._nodes if one.state != "foreign")
+        members = (node.name for node in self._nodes if node.state != "foreign")
         blank = {name: NodeLook(ids[name] / id_space) for name in members}
         frames[0] = replace(frames[0], legend=Legend(colors), looks=blank)
         for at_s, name, state, _, badge in labels:
@@ -143,7 +143,7 @@ class Playback:
     def _frames(
         self, links: list[tuple[str, str]], changes: list[Change], notes: Iterable[Note]
     ) -> Iterator[Frame]:
-        nodes = {one.name: one for one in self._nodes}
+        nodes = {node.name: node for node in self._nodes}
         edges = dict.fromkeys((*ends, "link") for x in links for ends in (x, x[::-1]))
         yield Frame(
             number=1,
@@ -162,7 +162,7 @@ class Playback:
                 _, name, state = changes.pop(0)
                 nodes[name] = replace(nodes[name], state=state)
                 changed[name] = None
-            used = ((one.source, one.target, "talked") for one in marks if not links)
+            used = ((mark.source, mark.target, "talked") for mark in marks if not links)
             new = {edge: None for edge in used if edge not in edges}
             edges |= new
             yield Frame(
@@ -207,10 +207,10 @@ class Playback:
         ends = {self._nodes[a].name, self._nodes[b].name}
         counts = Counter[str]()
         sizes = Counter[str]()
-        for one in self._marks:
-            if {one.source, one.target} == ends:
-                counts[one.label] += 1
-                sizes[one.label] += one.size_bytes
+        for mark in self._marks:
+            if {mark.source, mark.target} == ends:
+                counts[mark.label] += 1
+                sizes[mark.label] += mark.size_bytes
         return {kind: Tally(count, sizes[kind]) for kind, count in counts.items()}
 
     def __iter__(self) -> Iterator[NodeFrame]:

@@ -161,10 +161,10 @@ class Run:
         for node in self.nodes:
             if isinstance(node.protocol, Examined) and node.protocol.failure:
                 self.failures.setdefault(node.name, node.protocol.failure)
-        for one in self.records:
-            if isinstance(one.event, Crashed):
-                failure = StudentError(one.event.sentence(one.node))
-                self.failures.setdefault(one.node, failure)
+        for record in self.records:
+            if isinstance(record.event, Crashed):
+                failure = StudentError(record.event.sentence(record.node))
+                self.failures.setdefault(record.node, failure)
 
     def last_events(self, node: str | None = None) -> tuple[str, ...]:
         """Return the last ten events as text, for one node or for all.
@@ -173,8 +173,10 @@ class Run:
         """
         if node is None and self._case is not None:
             return self._events_of(self._case)
-        messages = [one for one in self.journal.entries if node in (None, one.node)]
-        records = [one for one in self.records if node in (None, one.node)]
+        messages = [
+            entry for entry in self.journal.entries if node in (None, entry.node)
+        ]
+        records = [record for record in self.records if node in (None, record.node)]
         lines = self._lines(messages[-LAST_EVENTS:], records[-LAST_EVENTS:])
         return tuple(lines[-LAST_EVENTS:])
 
@@ -188,13 +190,13 @@ class Run:
         entries = self.journal.entries
         messages = [x for x in entries if x.node == name and x.at_s >= act.at_s]
         records = [x for x in self.records if x.node == name and x.at_s >= act.at_s]
-        args = ", ".join(shown_value(one, self._ids) for one in act.args)
+        args = ", ".join(shown_value(arg, self._ids) for arg in act.args)
         call = f"T={act.at_s:.3f} {name} is called: {act.verb}({args})"
         lines = self._lines(messages[:LAST_EVENTS], records[:LAST_EVENTS])
         return (call, *lines[:LAST_EVENTS])
 
     def _lines(self, messages: list[Entry], records: list[Record]) -> list[str]:
-        lines = [(one.at_s, one._line(self._ids)) for one in messages]
+        lines = [(message.at_s, message._line(self._ids)) for message in messages]
         lines += [
             (x.at_s, f"T={x.at_s:.3f} {x.node} says {shown(x.event, self._ids)}")
             for x in records
@@ -228,7 +230,7 @@ class Run:
         playback = Playback(nodes, marks, links, changes, notes, self._labels)
         if self._ids is not None:
             args = self._case.args if self._case else ()
-            key = next((one for one in args if type(one) is int), None)
+            key = next((arg for arg in args if type(arg) is int), None)
             seeker = self.names[self._case.node] if self._case else ""
             playback._show_ids(self._ids, key, seeker)
         playback._source = self
@@ -559,8 +561,8 @@ class Stage:
 
     def _perform_act(self, place: int) -> None:
         args = tuple(
-            self._address(one.number) if isinstance(one, NodeAt) else one
-            for one in self.scenario.acts[place].args
+            self._address(arg.number) if isinstance(arg, NodeAt) else arg
+            for arg in self.scenario.acts[place].args
         )
         self.run.act(place, args)
 

@@ -318,4 +318,4 @@ def address_of(value: Any) -> Address:
 
 
 def _format_types(kinds: Iterable[type]) -> str:
-    return " or ".join(f"a {one.__name__}" for one in kinds) or "nothing here"
+    return " or ".join(f"a {kind.__name__}" for kind in kinds) or "nothing here"

@@ -121,7 +121,9 @@ class Server(Protocol):
 
     def bootstrap(self, contacts: Sequence[Address]) -> Operation[Any]:
         """Start the program; the operation ends when the program is ready."""
-        self.contacts = tuple(one for one in contacts if one != self.ctx.me.address)
+        self.contacts = tuple(
+            contact for contact in contacts if contact != self.ctx.me.address
+        )
         nodes = sorted([self.ctx.me.address, *self.contacts], key=index_of)
         self.hosts = list(map(host_of, nodes))
         return self._machine.start()

@@ -49,5 +49,8 @@ def overtime_s(protocol: type[Any], cluster: Cluster) -> float:
     if not cluster.run.is_virtual:
         return float(protocol.unretrieved_s)
     nodes = simulation_of(cluster.run).nodes.values()
-    programs = (getattr(one.protocol, "_aio", None) for one in nodes)
-    return max((one.loop.retrieval_wait_s() for one in programs if one), default=0.0)
+    programs = (getattr(node.protocol, "_aio", None) for node in nodes)
+    return max(
+        (program.loop.retrieval_wait_s() for program in programs if program),
+        default=0.0,
+    )

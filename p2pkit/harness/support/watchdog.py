@@ -185,7 +185,10 @@ def _locate(stack: Iterable[tuple[FrameType, int]], cluster: Any) -> tuple[str, 
                 node = "a node"
                 frames = []
                 with suppress(AttributeError, KeyError):  # it is starting
-                    names = {one.address: one.name for one in _run_of(cluster).records}
+                    names = {
+                        record.address: record.name
+                        for record in _run_of(cluster).records
+                    }
                     node = names[getattr(owner, "ctx", owner).me.address]
         if frame.f_code is not Watchdog.on_signal.__code__:
             frames.append((frame, line))

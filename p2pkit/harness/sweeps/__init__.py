@@ -187,7 +187,7 @@ def _warn_if_seeds_agree(cells: list[Cell], done: dict[int, Rows]) -> None:
 def _has_long_fraction(rows: Rows) -> bool:
     """Return whether a value has too many digits to repeat by chance, as 0 or 1 may."""
     values = (one for row in rows for one in row.values() if isinstance(one, float))
-    return any(abs(one - round(one, 6)) > 1e-12 for one in values)
+    return any(abs(value - round(value, 6)) > 1e-12 for value in values)
 
 
 def _sweep_error(

@@ -82,7 +82,7 @@ def _number_equal_labels(name: str, cells: list[Cell], labels: list[Cell]) -> No
 def _values(name: str, values: Any) -> list[Any]:
     is_single = isinstance(values, str | bytes | Mapping)
     is_list = isinstance(values, Iterable) and not is_single
-    found = [_native(one) for one in values] if is_list else []
+    found = [_native(value) for value in values] if is_list else []
     require(bool(found), f"{name} in the grid must be a list of values", values)
     return found
 
@@ -131,19 +131,25 @@ def as_rows(result: Any, cell: Cell) -> Rows:
         result = (result.reset_index() if is_labeled else result).to_dict("records")
     rows = []
     measurements = result if isinstance(result, list) else [result]
-    for one in measurements:
-        if isinstance(_native(one), Number):
-            one = {"result": one}
-        elif isinstance(one, msgspec.Struct):
-            one = msgspec.structs.asdict(one)
-        elif dataclasses.is_dataclass(one) and not isinstance(one, type):
-            one = dataclasses.asdict(one)
-        elif hasattr(one, "_asdict"):
-            one = one._asdict()
+    for measurement in measurements:
+        if isinstance(_native(measurement), Number):
+            measurement = {"result": measurement}
+        elif isinstance(measurement, msgspec.Struct):
+            measurement = msgspec.structs.asdict(measurement)
+        elif dataclasses.is_dataclass(measurement) and not isinstance(
+            measurement, type
+        ):
+            measurement = dataclasses.asdict(measurement)
+        elif hasattr(measurement, "_asdict"):
+            measurement = measurement._asdict()
         wanted = "the function must return a number, a dict, or a list of dicts"
-        require(hasattr(one, "items"), wanted, one)
-        row = {name: _native(value) for name, value in one.items()}
-        require(len(row) == len(one), "each measurement needs its own name", one)
+        require(hasattr(measurement, "items"), wanted, measurement)
+        row = {name: _native(value) for name, value in measurement.items()}
+        require(
+            len(row) == len(measurement),
+            "each measurement needs its own name",
+            measurement,
+        )
         for name in row.keys() & cell.keys():
             is_echo = row.pop(name) in (cell[name], _labels(cell)[name])
             require(is_echo, "a measurement must not be named like a parameter", name)

@@ -19,13 +19,14 @@ def is_curve(table: pd.DataFrame, names: list[str], x: str) -> bool:
     """
     runs = table.dropna(subset=[x]).groupby([*names, "seed"], dropna=False, sort=False)
     values = [column for _, column in runs[x]]
-    if all(one.nunique() == 1 for one in values):
+    if all(value.nunique() == 1 for value in values):
         return False
     if all(
-        one.is_monotonic_increasing or one.is_monotonic_decreasing for one in values
+        value.is_monotonic_increasing or value.is_monotonic_decreasing
+        for value in values
     ):
         return True
-    if len({frozenset(one) for one in values}) == 1:
+    if len({frozenset(value) for value in values}) == 1:
         return True
     logging.getLogger("p2pkit").warning(
         "%s varies within a run, and is drawn as its mean: for a curve, sort the table "

@@ -134,10 +134,10 @@ def plot_intervals(
 
 def _positions(ax: Axes, values: pd.Series[Any]) -> Any:
     """Return a parameter's values, or if not all are numbers, those of categories."""
-    if all(isinstance(one, Real) and isfinite(one) for one in values):
+    if all(isinstance(value, Real) and isfinite(value) for value in values):
         return values
     ticks = values.astype(object).where(values.notna(), "not set")
-    texts = [escape_mathtext(str(one)) for one in ticks]
+    texts = [escape_mathtext(str(tick)) for tick in ticks]
     axis: Any = ax.xaxis  # matplotlib has no types for these methods
     axis.update_units(texts)  # in the order of the grid
     label = axis.get_major_formatter()

@@ -19,7 +19,7 @@ def require_protocol(
 ) -> None:
     """Require a class with the methods that the workload and the properties use."""
     require(isinstance(protocol, type), "protocol must be a class", protocol)
-    for verb in (*verbs, *(x for one in claims for x in getattr(one, "verbs", ()))):
+    for verb in (*verbs, *(x for claim in claims for x in getattr(claim, "verbs", ()))):
         require(isinstance(verb, str), "the keys of calls must be method names", verb)
         require_method(protocol, verb)
 
@@ -69,7 +69,7 @@ def properties(name: str, given: Any) -> tuple[Claim, ...]:
     is_many = isinstance(given, Iterable) and not isinstance(given, (str, Mapping))
     found = tuple(given) if is_many else (given,)
     for claim in found:
-        if any(inspect.unwrap(claim) is one for one in PROPERTY_FACTORIES):
+        if any(inspect.unwrap(claim) is factory for factory in PROPERTY_FACTORIES):
             reason = f"{claim.__name__} makes a property: write {claim.__name__}(...)"
             raise LabError(reason)
         require(_is_unary(claim), f"{name} must be functions of the cluster", claim)

@@ -166,7 +166,7 @@ def _measure_recovery(trial: Definition) -> tuple[float, float]:
         mix = FaultMix(lasts_s, 0.0, PROBE_CALLS * min(trial.nodes, 10) / lasts_s)
         calm, found_s = _measure_reaction(trial, mix, 0.0, -1)
         fates = calm.book.fates()
-        delays_s = [one for fate in fates.values() for one in fate.deliveries]
+        delays_s = [delivery for fate in fates.values() for delivery in fate.deliveries]
         latency_s = max(1e-4, median(delays_s or [latency_s]))
         if calm.is_storm:
             break
@@ -206,7 +206,7 @@ def _measure_reaction(
 
 def _first_success_s(played: Played, since_s: float, but: int) -> float:
     """Return how long it takes until every method that ever succeeds has succeeded."""
-    done = [one for one in played.history if one.outcome == "ok"]
+    done = [call for call in played.history if call.outcome == "ok"]
     first_s = {one.verb: inf for one in done}
     for one in done:
         if one.began_s >= since_s and one.node != but:

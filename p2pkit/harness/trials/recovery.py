@@ -91,7 +91,7 @@ def find_unserved(
     needs = list(_stated_needs(stated, verbs, len(cluster.run.records)))
 
     def unmet() -> _Unmet:
-        later = [one for one in cluster.history if one.began_s >= healed_s]
+        later = [call for call in cluster.history if call.began_s >= healed_s]
         tried = {need: _calls_for(need, later) for need in needs}
         return {need: calls for need, calls in tried.items() if not _servers(calls)}
 
@@ -108,12 +108,12 @@ def find_unserved(
 
 def _calls_for(need: Need, calls: Sequence[Call]) -> list[Call]:
     verb, node = need
-    own = [one for one in calls if one.verb == verb]
+    own = [call for call in calls if call.verb == verb]
     return own if node is None else [one for one in own if one.node == node]
 
 
 def _servers(calls: Sequence[Call]) -> set[int]:
-    return {one.node for one in calls if one.outcome == "ok"}
+    return {call.node for call in calls if call.outcome == "ok"}
 
 
 def _is_probed(calls: Sequence[Call], began_s: float, ended_s: float) -> bool:
@@ -126,16 +126,16 @@ def _is_probed(calls: Sequence[Call], began_s: float, ended_s: float) -> bool:
 
 def services(calls: Sequence[Call]) -> dict[str, Service]:
     """Return who serves each method that succeeded in calls without faults."""
-    verbs = {one.verb for one in calls if one.outcome == "ok"}
+    verbs = {call.verb for call in calls if call.outcome == "ok"}
     return {verb: _service(_calls_for((verb, None), calls)) for verb in verbs}
 
 
 def _service(calls: Sequence[Call]) -> Service:
-    done = [one for one in calls if one.outcome == "ok"]
+    done = [call for call in calls if call.outcome == "ok"]
     first_s = {one.node: one.began_s for one in reversed(done)}
     # A former leader is no server: it refuses once its successor has begun.
     since_s = max(first_s.values())
-    later = [one for one in calls if one.began_s > since_s]
+    later = [call for call in calls if call.began_s > since_s]
     # A node may refuse a call because it is busy with one that then succeeds.
     busy_s = {one.node: one.ended_s for one in done}
     idle = {one.node for one in later if one.began_s >= busy_s.get(one.node, 0.0)}
@@ -146,17 +146,17 @@ def _service(calls: Sequence[Call]) -> Service:
 def learn(probes: Probes, verbs: Collection[str]) -> dict[str, Service]:
     """Probe a run without faults, and return who serves what."""
     cluster = probes.cluster
-    todo = sorted(verbs or {one.verb for one in cluster.history})
+    todo = sorted(verbs or {call.verb for call in cluster.history})
     skip = len(cluster.history)
     began_s = cluster.now()
     nodes = range(len(cluster.run.records))
 
     def is_known(calls: list[Call]) -> bool:
-        is_pending = any(one.ended_s == inf for one in calls[: len(nodes)])
+        is_pending = any(call.ended_s == inf for call in calls[: len(nodes)])
         if is_pending and cluster.now() - began_s < FIRST_CALL_S:
             return False
-        first_s = next((one.began_s for one in calls if one.outcome == "ok"), inf)
-        later = [one.node for one in calls if one.began_s >= first_s]
+        first_s = next((call.began_s for call in calls if call.outcome == "ok"), inf)
+        later = [call.node for call in calls if call.began_s >= first_s]
         others = set(nodes) - _servers(calls)
         return all(later.count(node) >= MIN_ATTEMPTS for node in others)
 
@@ -206,11 +206,11 @@ class Inference(NamedTuple):
         return self.served.get(verb, _UNKNOWN)
 
     def _unmet(self, history: list[Call]) -> _Unmet:
-        worked = {one.verb for one in history if one.outcome == "ok"}
+        worked = {call.verb for call in history if call.outcome == "ok"}
         if not self.needs_setup:
-            worked |= self.served.keys() & {one.verb for one in history}
+            worked |= self.served.keys() & {call.verb for call in history}
         first_s = min(self.healed_s.values())
-        recent = [one for one in history if one.began_s >= first_s]
+        recent = [call for call in history if call.began_s >= first_s]
         unmet: _Unmet = {}
         for verb in sorted(worked.intersection(self.verbs or worked)):
             unmet |= self._unmet_for(verb, _calls_for((verb, None), recent))
@@ -220,14 +220,16 @@ class Inference(NamedTuple):
         servers, refusers = self._service(verb)
         last_s = self.healed_s[None]
         # A fault can also block the peers of the node that it hits.
-        called = sorted({one.node for one in calls if one.began_s >= last_s} & servers)
+        called = sorted(
+            {call.node for call in calls if call.began_s >= last_s} & servers
+        )
         since_s = dict(self.healed_s)
         since_s.update((node, last_s) for node in called)
         has_leader = len(servers) == 1 and refusers
         unmet: _Unmet = {}
         needed = [None] if has_leader else since_s
         for node in needed:
-            later = [one for one in calls if one.began_s >= since_s[node]]
+            later = [call for call in calls if call.began_s >= since_s[node]]
             done = _servers(later)
             # If a node serves that did not before, the roles have moved.
             is_met = done if node is None else done & {node, *refusers}
@@ -262,13 +264,13 @@ def find_late_methods(probes: Probes, history: Sequence[Call]) -> list[str]:
     """
 
     def succeeded(calls: Iterable[Call]) -> set[str]:
-        return {one.verb for one in calls if one.outcome == "ok"}
+        return {call.verb for call in calls if call.outcome == "ok"}
 
     def unmet() -> list[Need]:
         left = verbs - succeeded(probes.cluster.history)
         return [(verb, None) for verb in sorted(left) if probes.can_call(verb)]
 
-    verbs = {one.verb for one in history} - succeeded(history)
+    verbs = {call.verb for call in history} - succeeded(history)
     probes.repeat(unmet)
     return sorted(verbs & succeeded(probes.cluster.history))
 
@@ -279,7 +281,7 @@ def find_silent(probes: Probes, since_s: float) -> list[Unserved]:
     `since_s` is the end of the last fault. A refusal is an answer.
     """
     cluster = probes.cluster
-    later = [one for one in cluster.history if one.began_s >= since_s]
+    later = [call for call in cluster.history if call.began_s >= since_s]
     if "unknown" not in [one.outcome for one in later]:
         return []
     silent_s = _silent_since([one for one in later if probes.can_call(one.verb)])
@@ -287,9 +289,9 @@ def find_silent(probes: Probes, since_s: float) -> list[Unserved]:
     def unanswered() -> _Unmet:
         found = {}
         for need, first_s in silent_s.items():
-            recent = [one for one in cluster.history if one.began_s >= first_s]
+            recent = [call for call in cluster.history if call.began_s >= first_s]
             calls = _calls_for(need, recent)
-            if all(one.outcome == "unknown" for one in calls):
+            if all(call.outcome == "unknown" for call in calls):
                 found[need] = calls
         return found
 

@@ -82,12 +82,14 @@ class Case(msgspec.Struct, frozen=True):
         """Parse the output of `text`; raise `LabError` if it is malformed."""
         try:
             seed, nodes, steps, *rest = literal_eval(text)
-            case = cls(seed, nodes, tuple(Step(*one) for one in steps), *rest)
+            case = cls(seed, nodes, tuple(Step(*step) for step in steps), *rest)
             for name, kind in _CASE_TYPES.items():
                 msgspec.convert(getattr(case, name), kind)
-            for one in case.steps:
-                msgspec.convert((one.at_s, one.do, one.args, one.lasts_s), _STEP_TYPE)
-                _require_action(one)
+            for step in case.steps:
+                msgspec.convert(
+                    (step.at_s, step.do, step.args, step.lasts_s), _STEP_TYPE
+                )
+                _require_action(step)
         except _PARSE_ERRORS as error:
             reason = (
                 f"cannot parse the case {text!s:.80} ({error}): the arguments of its "
@@ -164,12 +166,12 @@ class Played(NamedTuple):
     @property
     def wrong(self) -> list[Verdict]:
         """The verdicts of the properties that fail."""
-        return [one for one in self.verdicts if one.total and not one]
+        return [verdict for verdict in self.verdicts if verdict.total and not verdict]
 
     @property
     def undecided(self) -> list[Verdict]:
         """The verdicts that are inconclusive."""
-        return [one for one in self.verdicts if not one.total]
+        return [verdict for verdict in self.verdicts if not verdict.total]
 
     @property
     def holds(self) -> bool:
@@ -206,7 +208,7 @@ class Played(NamedTuple):
     def told(self) -> str:
         """Return the steps, and the messages with an unusual delay, as text."""
         case = self.case
-        calls = sum(one.do == "call" for one in case.steps)
+        calls = sum(step.do == "call" for step in case.steps)
         every = enumerate(case.steps, 1)
         steps = [f"{n}. {x}" for n, x in every if x.do != "call" or calls <= MAX_CALLS]
         if calls > MAX_CALLS:
@@ -224,7 +226,9 @@ class Played(NamedTuple):
         ways = [self.names.get(one) or format_address(one) for one in (source, to)]
         at_s, place = self.book.sent.get((source, to, number), (inf, 0))
         at_s -= self.began_s
-        own = (one for one in self.flights if [one.source, one.target] == ways)
+        own = (
+            flight for flight in self.flights if [flight.source, flight.target] == ways
+        )
         kinds = [f" ({x.kind}, sent at {at_s:.3f} s)" for x in own if x.sent_s == at_s]
         kind = "".join(kinds[place : place + 1])
         fate = " and ".join(f"takes {one:.3f} s" for one in arrive_s) or "is lost"
@@ -243,7 +247,9 @@ class Played(NamedTuple):
         title = f"History ({counts}):"
         if len(calls) > MAX_CALLS:
             last_s = inf if self.broke_s is None else self.broke_s - self.began_s
-            calls = [one for one in calls if one.began_s <= last_s][-MAX_CALLS // 2 :]
+            calls = [call for call in calls if call.began_s <= last_s][
+                -MAX_CALLS // 2 :
+            ]
             title = f"History ({counts}), the last {len(calls)} before the violation:"
         return "\n".join([*lines, "", self.told(), "", title, *map(str, calls)])
 
@@ -343,7 +349,7 @@ class Both(NamedTuple):
 
     def rows(self) -> Iterator[tuple[str, float, float]]:
         """Yield each measurement with its value on both backends."""
-        for verb in sorted({one.verb for one in self.virtual.history}):
+        for verb in sorted({call.verb for call in self.virtual.history}):
             ours, theirs = (_latencies_ms(one.history, verb) for one in self)
             yield f"{verb}: answered", len(ours), len(theirs)
             yield f"{verb}: median ms", median(ours or [inf]), median(theirs or [inf])
@@ -376,5 +382,5 @@ def _hops(trace: Trace, verb: str) -> list[int]:
 
 
 def _latencies_ms(calls: Iterable[Call], verb: str) -> list[float]:
-    answered = (one for one in calls if (one.verb, one.outcome) == (verb, "ok"))
+    answered = (call for call in calls if (call.verb, call.outcome) == (verb, "ok"))
     return [1000 * (one.ended_s - one.began_s) for one in answered]

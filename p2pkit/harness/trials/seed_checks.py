@@ -168,17 +168,17 @@ def summarize(seed: int, played: Played) -> RunSummary:
     holds = played.holds or (False if played.wrong else None)
     faults = [step for step in played.case.steps if step.do != "call"]
     healed_s = max(map(end_s, faults), default=0.0)
-    keys = (one.evidence.get("keys_read") for one in played.verdicts)
+    keys = (verdict.evidence.get("keys_read") for verdict in played.verdicts)
     return RunSummary(
         seed,
         holds,
         judging.count_attempts(played.history),
-        Operations.of([one for one in played.history if one.began_s >= healed_s]),
+        Operations.of([call for call in played.history if call.began_s >= healed_s]),
         f"Seed {seed}: {played.undecided[0].line()}" if holds is None else "",
         played.is_storm,
         played.reached,
         played.exposure,
-        [one for one in keys if one is not None],
+        [key for key in keys if key is not None],
     )
 
 
@@ -191,7 +191,7 @@ def combine(trial: Definition, planned: int, summaries: Iterable[RunSummary]) ->
     outcomes = Counter[str]()
     for (_, outcome), count in attempts.items():
         outcomes[outcome] += count
-    operations = Operations(*(outcomes[one] for one in Operations._fields))
+    operations = Operations(*(outcomes[field] for field in Operations._fields))
     reached = coverage.count(trial.protocol, trial.aims, [x.reached for x in runs])
     record = SeedsRecord(trial, runs, attempts, operations, reached)
 

@@ -42,7 +42,7 @@ def random_value(rng: Rng) -> bytes:
 def keeps_values(run: Any) -> Verdict:
     """Check that values stored during and after the faults can be read back."""
     run[0].put(b"last")
-    puts = [one for one in run.history if one.verb == "put" and one.outcome == "ok"]
+    puts = [call for call in run.history if call.verb == "put" and call.outcome == "ok"]
     alive = [index for index, node in enumerate(run) if node.state == "alive"]
     asked = [(alive[i % len(alive)], "get", (x.result,)) for i, x in enumerate(puts)]
     got = run.call_many(asked, return_errors=True)

@@ -142,7 +142,7 @@ class Shrinker:
         """Yield runs that still fail as the fault mix is simplified step by step."""
         slow = [x.amount for x in mix.aims if FAULTS[x.do].sets_latency and x.amount]
         fates = self.played.book.fates().values()
-        delays_s = [x for one in fates for x in one.deliveries]
+        delays_s = [x for fate in fates for x in fate.deliveries]
         usual_s: float | None = round(slow[0] if slow else median(delays_s or [0]), 3)
         others = tuple(x for x in mix.aims if not FAULTS[x.do].sets_latency)
         even = mix._replace(aims=others)
@@ -217,9 +217,9 @@ class Shrinker:
         if names_nodes(self.trial.recovers):  # others would take their numbers
             return
         case = self.played.case
-        used = sorted({node for one in case.steps for node in one.nodes})
+        used = sorted({node for step in case.steps for node in step.nodes})
         places = {node: place for place, node in enumerate(used)}
-        steps = tuple(one.among(places) for one in case.steps)
+        steps = tuple(step.among(places) for step in case.steps)
         lucks = self.network_seeds()
         for nodes in range(max(1, len(used)), case.nodes):
             if self.fails(lucks, steps=steps, nodes=nodes):
@@ -234,7 +234,7 @@ class Shrinker:
         for order in islice(orders, 1, MAX_PERMUTATIONS + 1):
             case = self.played.case
             places = dict(enumerate(order))
-            steps = tuple(one.among(places) for one in case.steps)
+            steps = tuple(step.among(places) for step in case.steps)
             _shrink(steps, lambda some: self.fails([self.played.case.luck], steps=some))
 
     def shrink_delays(self) -> None:
@@ -263,7 +263,7 @@ class Shrinker:
 
 def _shorten_mix(mix: FaultMix) -> FaultMix:
     lasts_s = round(0.6 * mix.lasts_s, 3)
-    aims = (replace(one, until_s=lasts_s) for one in mix.aims)
+    aims = (replace(aim, until_s=lasts_s) for aim in mix.aims)
     return mix._replace(lasts_s=lasts_s, aims=tuple(aims))
 
 

@@ -224,9 +224,9 @@ class Execution:
         self._invariants = judging.Invariants(self.trial.always, cluster)
         follow(run, case.steps)  # the cluster's journal need not copy them
         if self.trial.plan:  # it may name nodes, and a case numbers them
-            named = {node for one in case.steps for node in one.nodes}
+            named = {node for step in case.steps for node in step.nodes}
             places = {node: run.record_of(node).index for node in named}
-            steps = tuple(one.among(places) for one in case.steps)
+            steps = tuple(step.among(places) for step in case.steps)
             self.case = structs.replace(case, steps=steps)
 
     def _run(self) -> list[Verdict]:
@@ -245,7 +245,7 @@ class Execution:
                 raise client.error
         if self._is_watched:
             self._overlay = cluster.snapshot()
-        at_end = [judging.judge_at_end(one, cluster) for one in trial.claims]
+        at_end = [judging.judge_at_end(claim, cluster) for claim in trial.claims]
         if overtime_s := asyncio_programs.overtime_s(trial.protocol, cluster):
             self._invariants.advance(overtime_s)
         # The invariants come last, as nodes also run while a property calls or waits.
@@ -338,7 +338,7 @@ class Execution:
             properties = [_retime(x, cluster.history, history) for x in properties]
         steps = self._all_steps()
         ends_s = cluster.now() - began_s
-        faults = [one for one in steps if one.do != "call" and one.at_s <= ends_s]
+        faults = [step for step in steps if step.do != "call" and step.at_s <= ends_s]
         has_waiting_calls = trial.client is not None or not trial.is_repeatable
         return RunRecord(
             protocol=trial.protocol,
@@ -374,10 +374,11 @@ class Execution:
         run = self.cluster.run
         torn = TORN_NODES.get(run, ())
         struck = [
-            one
-            for one in faults
-            if (not FAULTS[one.do].waits_for_sync or one.args[0] in torn)
-            and (self._began_s + one.at_s, one.do, *one.nodes) not in run.idle_delays
+            fault
+            for fault in faults
+            if (not FAULTS[fault.do].waits_for_sync or fault.args[0] in torn)
+            and (self._began_s + fault.at_s, fault.do, *fault.nodes)
+            not in run.idle_delays
         ]
         return coverage.effective_faults(struck, len(run.records))
 
@@ -452,7 +453,7 @@ class Execution:
     ) -> list[recovery.Unserved]:
         trial = self.trial
         if not isinstance(trial.recovers, bool):
-            called = {one.args[1] for one in record.steps if one.do == "call"}
+            called = {step.args[1] for step in record.steps if step.do == "call"}
             verbs = trial.calls or called
             return recovery.find_unserved(probes, trial.recovers, verbs, healed_s[None])
         if not record.faults:
@@ -469,7 +470,9 @@ class Execution:
         fault_s = record.began_s + record.faults[0].at_s
         old_s = fault_s - self.trial.patience_s
         history = self.cluster.history
-        over = [one for one in history if one.ended_s < fault_s or one.began_s < old_s]
+        over = [
+            call for call in history if call.ended_s < fault_s or call.began_s < old_s
+        ]
         return recovery.services(over)
 
 
@@ -516,7 +519,7 @@ def _require_hosts(cluster: Cluster) -> None:
 def lacks_success(calls: Sequence[Call], since_s: float = -inf) -> bool:
     """Return whether any method has had no successful call since `since_s`."""
     done = {x.verb for x in calls if x.outcome == "ok" and x.began_s >= since_s}
-    return not done or done != {one.verb for one in calls}
+    return not done or done != {call.verb for call in calls}
 
 
 def relative_to(began_s: float, some: Iterable[T]) -> tuple[T, ...]:
@@ -544,7 +547,7 @@ def _retime(verdict: Verdict, old: Iterable[Call], new: Iterable[Call]) -> Verdi
 
 def _disks(protocol: type[Any], faults: Iterable[Any]) -> AbstractContextManager[None]:
     """Return a context that follows the nodes' files, if a step or an aim needs it."""
-    needs_disk = any(properties_of(one.do).needs_disk for one in faults)
+    needs_disk = any(properties_of(fault.do).needs_disk for fault in faults)
     if not (needs_disk and asyncio_programs.is_asyncio(protocol)):
         return nullcontext()
     from p2pkit.harness.faults.asyncio_disk import track_folders  # loads aio

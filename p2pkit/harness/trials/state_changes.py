@@ -54,7 +54,7 @@ class Recording(Observer):
         self.states = list[State]()
         self.timers = list[Firing]()
         self.failure: Failure | None = None
-        self._names = {one.address: one.name for one in run.records}
+        self._names = {record.address: record.name for record in run.records}
         self._latest: dict[str, tuple[Any, dict[str, Value]]] = {}
         self._cause: bytes | None = None
         self._began_s = run.carrier.now()

@@ -411,7 +411,7 @@ class Trial:
     def _needs_baseline(self, case: Case, mix: FaultMix | None) -> bool:
         """Return whether a check compares this run with one without faults."""
         aims = self.aims or (mix and mix.aims)
-        has_faults = bool(aims) or any(one.do != "call" for one in case.steps)
+        has_faults = bool(aims) or any(step.do != "call" for step in case.steps)
         is_compared = bool(self.recovers) or is_asyncio(self.protocol)
         return self.is_repeatable and has_faults and is_compared
 
@@ -731,7 +731,7 @@ def _advise_more_time(played: Played, lasts_s: float) -> Played:
     )
     last = played.wrong[-1]
     advised = replace(last, detail=f"{last.detail}\n{advice}".strip())
-    verdicts = (advised if one is last else one for one in played.verdicts)
+    verdicts = (advised if verdict is last else verdict for verdict in played.verdicts)
     return played._replace(verdicts=tuple(verdicts))
 
 

@@ -259,7 +259,7 @@ def read_pcapng(data: Bytes, name: str) -> Records:
         )
     if bad.any():
         part = PacketColumns(*(column[~bad] for column in part))
-    links = ints([one.link for one in walk.interfaces] or [0])
+    links = ints([interface.link for interface in walk.interfaces] or [0])
     return Records(
         data,
         part.start,
@@ -324,7 +324,7 @@ class BlockParser:
         self.names: dict[str, str] = {}
         self.damage = ""
         # Runs of Enhanced Packet Blocks, each with its section, by byte order.
-        self.packets: dict[str, list[tuple[Ints, int]]] = {one: [] for one in self.rows}
+        self.packets: dict[str, list[tuple[Ints, int]]] = {row: [] for row in self.rows}
         # Other packets: their fields and section
         self.other_packets: list[tuple[int, ...]] = []
         self.rings: list[tuple[int, int, int]] = []  # offset, length, section

@@ -114,9 +114,9 @@ def _join_fragments(headers: Headers) -> None:
     payload = headers.payload[some]
     sizes = headers.payload_bytes[some]
     headers.wholes.extend(reassemble(some, fronts, payload, sizes))
-    for one in headers.wholes:
-        packets = list(one.packets)
-        headers.source_port[packets], headers.destination_port[packets] = one.ports
+    for whole in headers.wholes:
+        packets = list(whole.packets)
+        headers.source_port[packets], headers.destination_port[packets] = whole.ports
 
 
 def _read(records: Records) -> Headers:

@@ -374,7 +374,7 @@ def _node_mask(messages: Messages, note: Note | None) -> Mask:
     counted = set(_counted_nodes(note))
     listening = {text for text, name in note.listening.items() if name in counted}
     hosts = {host_of(text) for text in listening}
-    streams = {end for one in messages.streams for end in one.ends}
+    streams = {end for stream in messages.streams for end in stream.ends}
     endpoints = zip(ends.texts, ends.addresses, strict=True)
     found = [
         text in listening or (code in streams and address[0] in hosts)

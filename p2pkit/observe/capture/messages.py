@@ -54,7 +54,7 @@ class Messages:
     def __init__(self, reading: Reading) -> None:
         self.reading = reading
         self.streams: list[Connection] = read_streams(reading)
-        framed = [one for stream in self.streams for one in stream.messages]
+        framed = [message for stream in self.streams for message in stream.messages]
         plain, joined = map(self._known_datagrams, reading.datagrams)
         self._payloads = [one.cut.data for one in framed]
         self._payloads += [joined.payload.piece(index) for index in range(len(joined))]
@@ -331,7 +331,7 @@ class Conversation:
     def _layers(self, number: int, source: str, to: str) -> tuple[str, ...]:
         columns = self.reading.headers
         layers = ("link", "network", "transport", "payload")
-        sizes = [int(getattr(columns, f"{one}_bytes")[number]) for one in layers]
+        sizes = [int(getattr(columns, f"{layer}_bytes")[number]) for layer in layers]
         network = "IPv6" if columns.is_ipv6[number] else "IPv4"
         transport = {h.UDP: "UDP", h.TCP: "TCP", h.ICMP: "ICMP", h.ICMP6: "ICMP"}
         name = transport.get(int(columns.carried[number]), "")
@@ -369,7 +369,7 @@ class Conversation:
         ]
         if codec is not None and readable:
             transits = (MessageTransit(None, 0.0, "", "", "", one) for one in readable)
-            return "\n".join(decoded(one, codec) for one in transits)
+            return "\n".join(decoded(transit, codec) for transit in transits)
         data = self.reading.headers.payload.piece(number)
         more = "..." if len(data) > PREVIEW_BYTES else ""
         return f"{data[:PREVIEW_BYTES].hex(' ')}{more}"

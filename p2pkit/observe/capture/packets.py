@@ -690,7 +690,9 @@ def open_in_wireshark(path: Path) -> str:
         return (
             f"There is no screen here for Wireshark: copy {path} to where you have one"
         )
-    _viewer_processes[:] = [one for one in _viewer_processes if one.poll() is None]
+    _viewer_processes[:] = [
+        process for process in _viewer_processes if process.poll() is None
+    ]
     one = subprocess.Popen(
         [program, *RESOLVE_HOSTS, "-r", str(path)],
         stdin=subprocess.DEVNULL,

@@ -125,9 +125,11 @@ class Reading:
         some = np.flatnonzero((headers.carried == h.UDP) & (headers.payload_bytes > 0))
         payload = headers.payload[some]
         is_cut = payload.length < headers.payload_bytes[some]
-        wholes = [one for one in headers.wholes if one.carried == h.UDP and one.data]
-        last = ints([one.last for one in wholes])
-        data = ByteSlices.of([one.data for one in wholes])
+        wholes = [
+            whole for whole in headers.wholes if whole.carried == h.UDP and whole.data
+        ]
+        last = ints([whole.last for whole in wholes])
+        data = ByteSlices.of([whole.data for whole in wholes])
         joined = Datagrams(last, data, np.zeros(len(wholes), bool))
         return Datagrams(some, payload, is_cut), joined
 
@@ -152,9 +154,9 @@ class Reading:
         for number, name in PROTOCOL_NAMES.items():
             protocols.codes[self.headers.carried == number] = protocols.code(name)
         protocols.codes[protocols.is_unknown] = protocols.code(OTHER_IP)
-        for one in self.headers.wholes:
-            name = PROTOCOL_NAMES.get(one.carried, OTHER_IP)
-            protocols.codes[one.last] = protocols.code(name)
+        for whole in self.headers.wholes:
+            name = PROTOCOL_NAMES.get(whole.carried, OTHER_IP)
+            protocols.codes[whole.last] = protocols.code(name)
         kinds.codes[:] = kinds.code("")
         _label_segments(self.headers, kinds)
         _label_icmp(self.headers, kinds)

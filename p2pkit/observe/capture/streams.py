@@ -163,19 +163,19 @@ def _whole_segments(reading: Reading) -> Iterator[tuple[TcpPacket, bytes]]:
 def _defrag_segments(reading: Reading) -> Iterator[tuple[TcpPacket, bytes]]:
     """Yield the segments reassembled from IP fragments."""
     ends = reading.endpoints
-    for one in sorted(reading.headers.wholes, key=lambda one: one.last):
-        if one.carried == TCP:
-            sequence, acknowledged, flags = TCP_FIELDS.unpack_from(one.transport)
+    for whole in sorted(reading.headers.wholes, key=lambda one: one.last):
+        if whole.carried == TCP:
+            sequence, acknowledged, flags = TCP_FIELDS.unpack_from(whole.transport)
             packet = TcpPacket(
-                one.last,
-                int(ends.source[one.last]),
-                int(ends.destination[one.last]),
+                whole.last,
+                int(ends.source[whole.last]),
+                int(ends.destination[whole.last]),
                 sequence,
                 acknowledged,
                 flags,
-                len(one.data),
+                len(whole.data),
             )
-            yield packet, one.data
+            yield packet, whole.data
 
 
 # --- one direction -------------------------------------------------------------------

@@ -56,17 +56,17 @@ class _FrameSynthesizer:
         self._number = 0
 
     def frames(self, notes: Iterable[TapEntry]) -> Iterator[tuple[int, bytes]]:
-        for one in notes:
-            if one.kind in (tap.SENT, tap.RECEIVED):
-                if one.kind == tap.SENT or one.source not in self._nodes:
+        for note in notes:
+            if note.kind in (tap.SENT, tap.RECEIVED):
+                if note.kind == tap.SENT or note.source not in self._nodes:
                     self._number += 1
-                    frame = datagram(one.source, one.target, one.data, self._number)
-                    yield one.at_ns, frame
+                    frame = datagram(note.source, note.target, note.data, self._number)
+                    yield note.at_ns, frame
             else:
-                for segment in self._segments(one):
+                for segment in self._segments(note):
                     self._number += 1
-                    stream = self._streams[frozenset((one.source, one.target))]
-                    yield one.at_ns, stream.segment(segment, self._number)
+                    stream = self._streams[frozenset((note.source, note.target))]
+                    yield note.at_ns, stream.segment(segment, self._number)
 
     def _segments(self, one: TapEntry) -> Iterator[Segment]:
         ends = frozenset((one.source, one.target))

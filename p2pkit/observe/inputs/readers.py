@@ -241,17 +241,19 @@ def _table_of_records(records: Any) -> TextTable:
     if not isinstance(records, list):
         raise FormatError("JSON must hold a list of records")
     require_size(len(records), 0)
-    if all(isinstance(one, list) for one in records):
+    if all(isinstance(record, list) for record in records):
         return table_from(records)
-    titles = list(dict.fromkeys(key for one in records for key in one))
+    titles = list(dict.fromkeys(key for record in records for key in record))
     require_size(len(records), len(records) * len(titles))
-    return table_from([titles, *([one.get(key) for key in titles] for one in records)])
+    return table_from(
+        [titles, *([record.get(key) for key in titles] for record in records)]
+    )
 
 
 def _table_of_frame(frame: Any, has_titles: bool, has_index: bool) -> TextTable:
     require_size(len(frame), frame.size)
     if has_index:
-        frame = frame.reset_index(names=[one or "" for one in frame.index.names])
+        frame = frame.reset_index(names=[name or "" for name in frame.index.names])
     rows = frame.astype(object).where(frame.notna(), None).itertuples(index=False)
     return table_from([frame.columns, *rows] if has_titles else rows)
 
@@ -291,7 +293,7 @@ def _parse_gexf(data: bytes) -> Any:
     graph = Graph()
     for node in content.iterfind(".//{*}node"):
         values = node.iterfind("{*}attvalues/{*}attvalue")
-        named = {titles.get(one.get("for")): one.get("value") for one in values}
+        named = {titles.get(value.get("for")): value.get("value") for value in values}
         label = node.get("label", "")
         graph.add_node(node.attrib["id"], name=named.get("name", ""), label=label)
     for edge in content.iterfind(".//{*}edge"):

@@ -70,7 +70,13 @@ def _combine(overview: Overview) -> dict[str, Look]:
 
 def _tables(node: AntiEntropy) -> Iterator[PanelTable]:
     rows = (
-        (key, ["(deleted)" if one.value is None else one.value for one in versions])
+        (
+            key,
+            [
+                "(deleted)" if version.value is None else version.value
+                for version in versions
+            ],
+        )
         for key, versions in sorted(node.store.current.items())
     )
     yield PanelTable("Replica", ("key", "value"), rows)

@@ -113,7 +113,9 @@ class Store:
 
     def checksums(self) -> bytes:
         """Return the concatenated checksums of all buckets."""
-        return b"".join(one.to_bytes(CHECKSUM_BYTES, "big") for one in self._checksums)
+        return b"".join(
+            checksum.to_bytes(CHECKSUM_BYTES, "big") for checksum in self._checksums
+        )
 
     def differing(self, sums: bytes) -> list[int]:
         """Return the buckets whose checksums differ from a peer's."""

@@ -29,7 +29,7 @@ def hold(node: Actor, value: float = 100.0) -> Script:
 
 
 def _deal_values(stage: Stage) -> Script:
-    yield [one.hold(stage.rng.randrange(100)) for one in stage.alive]
+    yield [node.hold(stage.rng.randrange(100)) for node in stage.alive]
     return f"Every node got a new value; {(yield from _converge(stage.pick()))}."
 
 

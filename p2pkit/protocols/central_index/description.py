@@ -30,7 +30,7 @@ DOWNLOAD = "direct download"
 def search(node: Actor, words: str = "song") -> Script:
     """Ask the index who has files with these words in their names."""
     hits = yield node.search(words)
-    owners = sorted({node.stage.name_of(one.address) for one in hits})
+    owners = sorted({node.stage.name_of(hit.address) for hit in hits})
     return f"{node} found {words!r} at {', '.join(owners) or 'no node'}."
 
 
@@ -47,7 +47,7 @@ def download(node: Actor, words: str = "birch") -> Script:
 def _download(stage: Stage) -> Script:
     peers = [one for one in stage.alive if one.index]
     node = stage.pick(peers)
-    owner = stage.pick(one for one in peers if one.index != node.index)
+    owner = stage.pick(peer for peer in peers if peer.index != node.index)
     return (yield from download(node, file_keyword(owner)))
 
 

@@ -222,8 +222,8 @@ def fields(body: bytes) -> list[str]:
 def line(*values: str | int) -> bytes:
     """Join fields into a line, quoting strings and removing quotes inside them."""
     shown = (
-        f'"{one.replace(chr(34), "")}"' if isinstance(one, str) else str(one)
-        for one in values
+        f'"{value.replace(chr(34), "")}"' if isinstance(value, str) else str(value)
+        for value in values
     )
     return " ".join(shown).encode()
 

@@ -77,7 +77,7 @@ class CentralIndex(Protocol):
 
     def bootstrap(self, contacts: Sequence[Address]) -> Operation[int]:
         """Become the index or log in to one, depending on the setting `role`."""
-        others = [one for one in contacts if one != self.ctx.me.address]
+        others = [contact for contact in contacts if contact != self.ctx.me.address]
         knows_peers = others or self.membership.known  # the latter after a restart
         if self.config.role == "peer" or (self.config.role == "auto" and knows_peers):
             if self.index is None:

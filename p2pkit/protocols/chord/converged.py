@@ -34,7 +34,7 @@ def fill_all_tables(nodes: Sequence[Chord]) -> None:
     positions = [position for node in nodes for position in node.positions]
     positions.sort(key=lambda position: position.me.id)
     contacts = [one.me for one in positions]
-    ids = [one.id for one in contacts]
+    ids = [contact.id for contact in contacts]
     twice_around = contacts * 2
     for index, position in enumerate(positions):
         position.joined = True

@@ -69,11 +69,15 @@ def _options(nodes: int) -> dict[str, int]:
 
 def _look(node: Chord) -> Look:
     ranges = [
-        Range(one.predecessor.id, one.me.id, color="keys that it owns")
-        for one in node.positions
-        if one.predecessor is not None
+        Range(position.predecessor.id, position.me.id, color="keys that it owns")
+        for position in node.positions
+        if position.predecessor is not None
     ]
-    keys = [key for one in node.positions for key in recent_keys(one.storage.items)]
+    keys = [
+        key
+        for position in node.positions
+        for key in recent_keys(position.storage.items)
+    ]
     return Look(ranges=ranges, data=keys)
 
 

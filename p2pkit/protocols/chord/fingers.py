@@ -56,7 +56,7 @@ class Fingers:
 
     def distinct(self) -> list[Contact]:
         """Return the distinct nodes in the table except `own`, closest first."""
-        once = {one.id: one for one in self.entries if one is not None}
+        once = {entry.id: entry for entry in self.entries if entry is not None}
         once.pop(self.own.id, None)
         return sorted(once.values(), key=lambda one: self.ring.gap(self.own.id, one.id))
 
@@ -67,7 +67,7 @@ class Routes:
     def __init__(self, ring: Ring, own: int, contacts: Iterable[Contact]) -> None:
         self.ring = ring
         self.own = own
-        by_gap = {ring.gap(own, one.id): one for one in contacts}
+        by_gap = {ring.gap(own, contact.id): contact for contact in contacts}
         self.gaps = sorted(by_gap)
         self.contacts = [by_gap[gap] for gap in self.gaps]
 

@@ -72,7 +72,11 @@ class Membership:
     def successors(self) -> list[Contact]:
         """Return the successors of all our positions that are other nodes."""
         own = self.chord.ctx.me.address
-        after = (one for position in self.positions for one in position.successors)
+        after = (
+            successor
+            for position in self.positions
+            for successor in position.successors
+        )
         return [one for one in after if one.address != own]
 
     def is_cut_off(self) -> bool:
@@ -201,9 +205,9 @@ class Membership:
 
         self._schedule_relink()
         self.merger.attempt(own)
-        for one in self.positions[1:]:
-            if not one.joined:
-                find_successor_via(one, own, partial(found, one))
+        for position in self.positions[1:]:
+            if not position.joined:
+                find_successor_via(position, own, partial(found, position))
 
     async def check_id_clash(self, one: Position) -> None:
         """Drop a new position if its successor knows a live node with the same id."""
@@ -240,27 +244,29 @@ class Membership:
         Meanwhile we serve reads but refuse writes, which the transfer would miss.
         Returns the number of values that we owned and handed over.
         """
-        members = [one for one in self.positions if one.joined]
-        owned = sum(one.owns(key) for one in members for key in one.storage.items)
-        holders = [one for one in members if one.storage.items]
-        for one in members:
-            one.storage.is_closed = True
+        members = [position for position in self.positions if position.joined]
+        owned = sum(
+            member.owns(key) for member in members for key in member.storage.items
+        )
+        holders = [member for member in members if member.storage.items]
+        for member in members:
+            member.storage.is_closed = True
         try:
             await run_for_each(members, stabilize)
             is_handed_over = await self._hand_over(holders)
             if is_handed_over:
-                for one in members:  # or a later join would serve stale values
-                    one.storage.items.clear()
+                for member in members:  # or a later join would serve stale values
+                    member.storage.items.clear()
             else:
                 self.chord.ctx.emit(LAST_MEMBER_LEFT)
             self.chord.timers.stop()
             self.saved = [one.address for one in self.successors()]
             self.merger.stop()
-            for one in members:
-                await end_of(partial(self.announce_leave, one))
+            for member in members:
+                await end_of(partial(self.announce_leave, member))
         finally:
-            for one in members:
-                one.storage.is_closed = False
+            for member in members:
+                member.storage.is_closed = False
         return owned if is_handed_over else 0
 
     async def _hand_over(self, holders: list[Position]) -> bool:
@@ -274,7 +280,7 @@ class Membership:
                 )
                 raise PeerUnreachable(reason)
             tries += 1
-            failed = [one for one in holders if not await self._transfer(one)]
+            failed = [holder for holder in holders if not await self._transfer(holder)]
             await run_for_each(holders, stabilize)
             holders = failed
         return not holders

@@ -85,16 +85,16 @@ class Lookup:
 
     def add(self, contacts: Sequence[Contact], follows: bool, hop: int = 1) -> None:
         """Add candidates; those from our own tables are at hop 1."""
-        for one in contacts:
-            name = (one.id, follows)
-            is_own = one == self.own
+        for contact in contacts:
+            name = (contact.id, follows)
+            is_own = contact == self.own
             if name in self.candidates or (is_own and (self.is_join or not follows)):
                 continue
-            self.candidates[name] = candidate = Candidate(one, hop, follows)
+            self.candidates[name] = candidate = Candidate(contact, hop, follows)
             if follows:
-                insort(self.after, (self.ring.gap(self.key, one.id), one.id))
+                insort(self.after, (self.ring.gap(self.key, contact.id), contact.id))
             else:
-                insort(self.before, (self.ring.gap(one.id, self.key), one.id))
+                insort(self.before, (self.ring.gap(contact.id, self.key), contact.id))
             if is_own:  # we need not query ourselves
                 candidate.state = State.ANSWERED
 

@@ -201,7 +201,7 @@ class Chord(RingNode):
         unjoined = () if self.positions[0].joined else self.members.saved
         known = dict.fromkeys([*peers, *self.members.merger.lost, *unjoined])
         known.pop(self.ctx.me.address, None)
-        held = (one.storage.items.items() for one in self.positions)
+        held = (position.storage.items.items() for position in self.positions)
         pack = self.ring.pack
         items = [[(pack(key), x.version, x.value) for key, x in one] for one in held]
         return msgspec.msgpack.encode(SavedState(list(known), items))
@@ -236,8 +236,8 @@ class Chord(RingNode):
         """Notify the neighbors, without waiting, and cancel the timers."""
         self.timers.stop()
         self.members.merger.stop()
-        for one in self.positions:
-            self.members.announce_leave(one)
+        for position in self.positions:
+            self.members.announce_leave(position)
         super().stop()
 
     def _describe(self, position: Position) -> dict[str, Any]:

@@ -154,7 +154,9 @@ class Position:
 
     def forget(self, contact: Contact) -> None:
         """Remove an unresponsive peer from all tables."""
-        self.successors = [one for one in self.successors if one.id != contact.id]
+        self.successors = [
+            successor for successor in self.successors if successor.id != contact.id
+        ]
         self.fingers.forget(contact.id)
         if self.predecessor is not None and self.predecessor.id == contact.id:
             self.predecessor = None

@@ -218,7 +218,7 @@ class RingNode(Protocol):
     def inspect(self) -> dict[str, Any]:
         """Return every position's tables and keys, as plain data."""
         return {
-            "positions": [self._describe(one) for one in self.positions],
+            "positions": [self._describe(position) for position in self.positions],
             "id_bits": self.config.id_bits,
             "successors": self.config.successors,
             "replicas": self.config.replicas,
@@ -234,8 +234,8 @@ class RingNode(Protocol):
         return {
             "id": position.me.id,
             "predecessor": None if before is None else before.id,
-            "successors": [one.id for one in position.successors],
-            "fingers": [None if one is None else one.id for one in fingers],
+            "successors": [successor.id for successor in position.successors],
+            "fingers": [None if finger is None else finger.id for finger in fingers],
             "items": {},
         }
 

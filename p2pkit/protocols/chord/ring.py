@@ -256,8 +256,8 @@ def require_order(
 
     The first must be more than `reached` past `start`; -1 admits `start` itself.
     """
-    for one in contacts:
-        gap = ring.gap(start, one.id)
+    for contact in contacts:
+        gap = ring.gap(start, contact.id)
         if gap <= reached:
             raise RemoteProtocolError("successor list out of order")
         reached = gap

@@ -388,8 +388,8 @@ def replica_holders(
 ) -> list[Contact]:
     """Return the replica holders: the owner's next successors, one per address."""
     at = {owner.address: owner}
-    for one in followers:
-        at.setdefault(one.address, one)
+    for follower in followers:
+        at.setdefault(follower.address, follower)
     return list(at.values())[1:replicas]
 
 

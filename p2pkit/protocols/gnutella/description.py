@@ -82,7 +82,7 @@ def _thin_out_and_share(stage: Stage) -> Script:
 
 def _fix_roles_and_share(stage: Stage) -> Script:
     """Freeze the elected roles, since a role change drops a node's open queries."""
-    yield [one.apply(_keep_role) for one in stage.alive]
+    yield [node.apply(_keep_role) for node in stage.alive]
     yield from share_songs(stage.alive)
 
 
@@ -98,7 +98,7 @@ def _tables(node: Gnutella) -> Iterator[PanelTable]:
         for x in node.links.open()
     )
     yield PanelTable("Connections", ("peer", "role", "direction"), links)
-    files = ((one.name, len(one.data)) for one in node.library.files.values())
+    files = ((file.name, len(file.data)) for file in node.library.files.values())
     yield PanelTable("Shared files", ("name", "bytes"), files)
     cached = [Peer(one) for one in node.hosts.known()]
     yield PanelTable("Host cache", ("peers",), [(cached,)])

@@ -81,7 +81,7 @@ class Election:
         """Return how many links to ultrapeers are missing."""
         wanted = {ULTRAPEER: self.config.degree, LEAF: self.config.ultrapeers_per_leaf}
         links = self.links.by_stream.values()
-        under_way = sum(one.outbound and not one.is_open for one in links)
+        under_way = sum(link.outbound and not link.is_open for link in links)
         there = self.count(ULTRAPEER) + under_way + len(self.links.dialing)
         return max(0, wanted.get(self.role, 0) - there)
 

@@ -112,7 +112,7 @@ class Library:
 
     @property
     def size_bytes(self) -> int:
-        return sum(len(one.data) for one in self.files.values())
+        return sum(len(file.data) for file in self.files.values())
 
     def __len__(self) -> int:
         return len(self.files)
@@ -282,7 +282,7 @@ class NeighborExchange:
         known = [] if message.selector == FILES else self._files.get(link, [])
         if len(known) + len(results) > MAX_NEIGHBOR_FILES:
             raise RemoteProtocolError("too many files from a neighbor")
-        self._files[link] = known + [(words(one.name), one) for one in results]
+        self._files[link] = known + [(words(result.name), result) for result in results]
 
     def _send(self, link: Link, selector: int, data: bytes) -> None:
         guid = messages.new_guid(self.ctx.rng)

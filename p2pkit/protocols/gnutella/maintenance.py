@@ -169,7 +169,7 @@ class Connector:
     def _follow_referral(self, link: Link) -> None:
         """Retry, in place of a lost peer that refuses us, one that it refers us to."""
         headers = map(link.greeting.header, TRY_HEADERS)
-        if named := [address for one in headers for address in read_hosts(one)]:
+        if named := [address for header in headers for address in read_hosts(header)]:
             self.rejoiner.forget(link.peer)
             self.rejoiner.on_lost(self.ctx.rng.choice(named))
 

@@ -114,12 +114,12 @@ class Gnutella(Protocol):
         """Return the number, name, size and SHA-1 of each shared file."""
         return [
             {
-                "number": one.number,
-                "name": one.name,
-                "size_bytes": len(one.data),
-                "sha1": one.sha1.hex(),
+                "number": file.number,
+                "name": file.name,
+                "size_bytes": len(file.data),
+                "sha1": file.sha1.hex(),
             }
-            for one in self.library.files.values()
+            for file in self.library.files.values()
         ]
 
     def ping(self, peer: Address) -> Operation[float]:
@@ -157,7 +157,7 @@ class Gnutella(Protocol):
         """Return the shared files, known peers and number of duplicate queries."""
         return {
             "role": "peer",
-            "files": [one.name for one in self.library.files.values()],
+            "files": [file.name for file in self.library.files.values()],
             "links": [format_address(link.peer) for link in self.links.open()],
             "hosts": [format_address(one) for one in self.hosts.known()],
             "duplicates": self.router.duplicates,

@@ -212,7 +212,7 @@ class GnutellaStream:
         """Return the length of the next text message; -1 if it is incomplete."""
         head = bytes(buffer[start : start + MAX_HEAD_BYTES + 4])
         if not head.startswith(TEXT_PREFIXES):
-            if not any(one.startswith(head) for one in TEXT_PREFIXES):
+            if not any(prefix.startswith(head) for prefix in TEXT_PREFIXES):
                 raise RemoteProtocolError("invalid handshake line")
             return -1
         end = end_of_head(head)
@@ -493,12 +493,12 @@ def read_results(
 def write_results(results: Iterable[messages.Result]) -> bytes:
     """Encode the result set of a hit: index, size, name and extensions of each."""
     return b"".join(
-        struct.pack("<II", clamp_u32(one.index), clamp_u32(one.size_bytes))
-        + one.name.encode().replace(b"\0", b"")
+        struct.pack("<II", clamp_u32(result.index), clamp_u32(result.size_bytes))
+        + result.name.encode().replace(b"\0", b"")
         + b"\0"
-        + one.ext
+        + result.ext
         + b"\0"
-        for one in results
+        for result in results
     )
 
 

@@ -46,7 +46,9 @@ class Joining:
 
     def start(self, contacts: Sequence[Address], operation: Operation[int]) -> None:
         """Try the contacts one at a time until one accepts us."""
-        self.contacts = [one for one in contacts if one != self.ctx.me.address]
+        self.contacts = [
+            contact for contact in contacts if contact != self.ctx.me.address
+        ]
         self.operation = operation
         self.restart()
 

@@ -83,7 +83,7 @@ def _tables(node: Kademlia) -> Iterator[PanelTable]:
     rows = (
         (
             f"{index} or more" if bucket is buckets[-1] else index,
-            [Peer(one) for one in bucket.entries],
+            [Peer(entry) for entry in bucket.entries],
             len(bucket.replacements),
         )
         for index, bucket in enumerate(buckets)

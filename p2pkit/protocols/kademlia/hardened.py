@@ -97,7 +97,10 @@ class HardenedTable(RoutingTable):
         return super().on_response(contact, now)
 
     def _net_has_slot(self, contact: Contact) -> bool:
-        known = [*self, *(x for one in self.buckets for x in one.replacements.values())]
+        known = [
+            *self,
+            *(x for bucket in self.buckets for x in bucket.replacements.values()),
+        ]
         nets = [net_of(entry.contact.address[0]) for entry in known]
         return nets.count(net_of(contact.address[0])) < self.max_per_net
 
@@ -166,7 +169,7 @@ class DisjointLookup(Lookup):
         """Distribute new candidates round-robin, each to one path."""
         for contact in contacts:
             gap = contact.id ^ self.target
-            known = gap in self.owners or any(gap in one.order for one in self.paths)
+            known = gap in self.owners or any(gap in path.order for path in self.paths)
             if not known:
                 self.paths[self.assigned % len(self.paths)].add([contact], hop)
                 self.assigned += 1
@@ -223,7 +226,7 @@ class DisjointLookup(Lookup):
 
     def _nearest(self, peers: Iterable[Candidate]) -> dict[int, Candidate]:
         """Return the distinct peers keyed by distance, closest first."""
-        return dict(sorted({self._distance(one): one for one in peers}.items()))
+        return dict(sorted({self._distance(peer): peer for peer in peers}.items()))
 
 
 # Address-derived ids: the first 21 bits must come from a hash of the IP address, so an
@@ -309,4 +312,4 @@ libtorrent does enforce the check.
 def is_local(host: str) -> bool:
     """Return whether a host is in a network that is exempt from BEP 42."""
     address = ip_address(host)
-    return any(address in one for one in EXEMPT_NETS)
+    return any(address in net for net in EXEMPT_NETS)

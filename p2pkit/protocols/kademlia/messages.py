@@ -417,7 +417,7 @@ def check_item(item: Item) -> None:
         )
         raise LocalProtocolError(reason)
     if not (
-        all(type(one) is bytes for one in fields)
+        all(type(field) is bytes for field in fields)
         and (not item.public or (len(item.public), len(item.signature)) == (32, 64))
         and len(item.salt) <= MAX_SALT_BYTES
         and type(item.seq) is int

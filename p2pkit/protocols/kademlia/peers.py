@@ -155,7 +155,11 @@ class Peers:
             return contacts
         exempt = self.config.bep42 != "enforce"
         fits = hardened.is_valid_id
-        return [one for one in contacts if fits(one.id, one.address[0], exempt=exempt)]
+        return [
+            contact
+            for contact in contacts
+            if fits(contact.id, contact.address[0], exempt=exempt)
+        ]
 
     def would_accept(self, contact: Contact) -> bool:
         """Return whether a peer would be added to the table if it responded."""

@@ -357,7 +357,7 @@ class TorrentOperations:
             if reply.sample is None:
                 operation.fail(NotSampled(contact, "does not know BEP 51"))
             else:
-                operation.finish([Id(one) for one in reply.sample.infohashes])
+                operation.finish([Id(infohash) for infohash in reply.sample.infohashes])
 
         def refused(error: m.Error) -> None:
             unknown = error.code == m.UNKNOWN_METHOD
@@ -556,7 +556,7 @@ class Replication:
         k = self.config.k
         known = [self.node.ctx.me, *(one.contact for one in self.node.peers.table)]
         all_subnets = {net_of(one.address[0]) for one in known}
-        subnets = {net_of(one.address[0]) for one in peers}
+        subnets = {net_of(peer.address[0]) for peer in peers}
         return len(peers) >= k and len(subnets) > min(k, len(all_subnets)) / 2
 
     async def _do_all_return(self, peers: Sequence[Contact], item: m.Item) -> bool:

@@ -31,7 +31,7 @@ def _look(node: Plumtree) -> Look:
 
 def _tables(node: Plumtree) -> Iterator[PanelTable]:
     rows = (
-        (topic or "(all)", kind, [Peer(one) for one in peers])
+        (topic or "(all)", kind, [Peer(peer) for peer in peers])
         for topic, tree in node.spreading.by_topic.items()
         for kind, peers in (("eager", tree.eager), ("lazy", tree.lazy))
     )

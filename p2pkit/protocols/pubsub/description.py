@@ -66,7 +66,7 @@ def _is_subscribed(node: PubSub, topic: str) -> bool:
 
 
 def _subscribe_all(stage: Stage) -> Script:
-    yield [one.subscribe(TOPIC) for one in stage.alive]
+    yield [node.subscribe(TOPIC) for node in stage.alive]
     yield 1.5  # for the subscriptions to arrive, and one heartbeat of Gossipsub
 
 
@@ -90,10 +90,10 @@ def _tables(node: PubSub) -> Iterator[PanelTable]:
 
 def _mesh_tables(node: Gossipsub) -> Iterator[PanelTable]:
     meshes = node.mesh.links.items()
-    rows = ((topic, [Peer(one) for one in peers]) for topic, peers in meshes)
+    rows = ((topic, [Peer(peer) for peer in peers]) for topic, peers in meshes)
     yield PanelTable("Mesh", ("topic", "peers"), rows)
     if node.config.scoring:
-        scores = ((Peer(one), node.score(one)) for one in node.links)
+        scores = ((Peer(link), node.score(link)) for link in node.links)
         yield PanelTable("Peer scores", ("peer", "score"), scores)
     yield from _tables(node)
 

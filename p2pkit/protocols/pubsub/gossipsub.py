@@ -403,7 +403,9 @@ class Gossip:
                 self.node.links.send(peer, messages.IHave(topic, ids))
 
     def _find(self, number: bytes) -> messages.Publish | None:
-        return next((one[number] for one in self._windows if number in one), None)
+        return next(
+            (window[number] for window in self._windows if number in window), None
+        )
 
     def _evict_window(self, window: dict[bytes, messages.Publish]) -> None:
         self._cache_bytes -= sum(len(one.payload) for one in window.values())

@@ -91,7 +91,7 @@ class Scores:
         self._violations = {
             p: c for p, m in self._violations.items() if (c := self._decay(m))
         }
-        for peer in [one for one in self._topics if one not in self.node.links]:
+        for peer in [topic for topic in self._topics if topic not in self.node.links]:
             if self.of(peer) >= 0:
                 del self._topics[peer]
 

@@ -132,7 +132,7 @@ class Tables:
         return rumor in self.unheard and bool(self.node.view) and is_due
 
     def _poll(self, sync: Operation[None], rumors: list[bytes], rounds: int) -> None:
-        rumors = [one for one in rumors if one in self.unheard]
+        rumors = [rumor for rumor in rumors if rumor in self.unheard]
         if not self.node.view or not (rumors or self._has_lost):
             sync.finish(None)
         elif self._has_lost or not rounds:
@@ -142,7 +142,7 @@ class Tables:
             sync.fail(PeerUnreachable(reason))
         else:
             peer = self.node.pick()
-            for one in rumors[: self.config.max_hot]:
-                self.ctx.send(peer, m.Confirm(self.unheard[one]))
+            for rumor in rumors[: self.config.max_hot]:
+                self.ctx.send(peer, m.Confirm(self.unheard[rumor]))
             again = partial(self._poll, sync, rumors, rounds - 1)
             self.ctx.after(self.config.round_s, again)

@@ -59,7 +59,7 @@ def query(node: Actor, name: str = "uptime") -> Script:
 
 
 def _answer_queries(stage: Stage) -> Script:
-    yield [one.answer("uptime", b"up") for one in stage.alive]
+    yield [node.answer("uptime", b"up") for node in stage.alive]
 
 
 def _probe_or_crash(stage: Stage) -> Script:
@@ -91,14 +91,18 @@ def _look(node: Swim) -> Look:
     """Report the membership list, and the probe of this period."""
     me = node.ctx.me.address
     probe = node.detector.probe
-    sees = {one.address: str(one.state) for one in node.members} | {me: "alive"}
-    states = [sees[one] for one in sorted(sees)]
+    sees = {member.address: str(member.state) for member in node.members} | {
+        me: "alive"
+    }
+    states = [sees[see] for see in sorted(sees)]
     trails = []
     if probe is not None and probe.helpers and not probe.is_answered:
         target = probe.member.address
         waiting = node.pings.waiting.get(probe.seq)
         helpers = sorted(waiting.sources - {target}) if waiting else []
-        trails = [Trail((me, one, target), "indirect", "purple") for one in helpers]
+        trails = [
+            Trail((me, helper, target), "indirect", "purple") for helper in helpers
+        ]
         trails.append(Trail((me, target), "no ack", "orange", dashed=True))
     return Look(
         values={one: states.count(one) for one in ("suspect", "dead")},
@@ -121,7 +125,7 @@ def _mark_event(overview: Overview) -> dict[str, Look]:
         return {}
     time, title, payload = newest
     event = UserEvent(title, payload, time)
-    arrivals = [one for one in overview.records if one.event == event]
+    arrivals = [record for record in overview.records if record.event == event]
     holders = sum(one.data == newest for one in overview.looks.values())
     # The earliest arrival is the sender's only if no record has been dropped.
     is_complete = len(arrivals) >= holders
@@ -143,7 +147,9 @@ def _tables(node: Swim) -> Iterator[PanelTable]:
         node.members,
         key=lambda x: (str(x.state) == "alive", ip_address(x.address[0]), x.address[1]),
     )
-    rows = ((one.contact, str(one.state), one.incarnation) for one in members)
+    rows = (
+        (member.contact, str(member.state), member.incarnation) for member in members
+    )
     yield PanelTable("Membership list", ("member", "state", "incarnation"), rows)
 
 
@@ -151,7 +157,7 @@ def _check_members(node: Actor) -> Script:
     """Fail unless the node lists exactly the running nodes as alive."""
     stage = node.stage
     rows = yield node.list_members()
-    listed = {tuple(one["address"]) for one in rows if one["state"] == "alive"}
+    listed = {tuple(row["address"]) for row in rows if row["state"] == "alive"}
     wrong = sorted(map(stage.name_of, listed ^ {one.address for one in stage.alive}))
     expect(not wrong, f"it is wrong about whether {', '.join(wrong)} is alive")
 

@@ -55,7 +55,7 @@ class Gossip:
         config = self.node.config
         parts = list(messages)
         if len(self.queue):
-            used = HEAD_BYTES + sum(PART_BYTES + len(write(one)) for one in parts)
+            used = HEAD_BYTES + sum(PART_BYTES + len(write(part)) for part in parts)
             limit = retransmit_limit(config.retransmit_mult, self.node.size)
             parts += self.queue.take(config.datagram_bytes - used, limit)
         if parts:

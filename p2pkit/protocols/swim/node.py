@@ -330,16 +330,20 @@ class Swim(Protocol):
         me = self.ctx.me.address
         own = {"name": self.name, "address": me, "state": "alive"}
         rows = [own | {"incarnation": self.own.incarnation}]
-        for one in sorted(self.members, key=lambda one: one.name):
-            row = {"name": one.name, "address": one.address, "state": str(one.state)}
-            rows.append(row | {"incarnation": one.incarnation})
+        for member in sorted(self.members, key=lambda one: one.name):
+            row = {
+                "name": member.name,
+                "address": member.address,
+                "state": str(member.state),
+            }
+            rows.append(row | {"incarnation": member.incarnation})
         return rows
 
     def neighbors(self) -> Iterator[Edge]:
         """Yield the members that are up."""
-        for one in self.members:
-            if one.is_up:
-                yield Edge(EDGE_KINDS[one.state], one.contact)
+        for member in self.members:
+            if member.is_up:
+                yield Edge(EDGE_KINDS[member.state], member.contact)
 
     def inspect(self) -> dict[str, Any]:
         """Return the member states and local health, as plain data."""

@@ -263,7 +263,7 @@ class SerfDelegate(Delegate):
     def state(self) -> bytes:
         """Return the clocks, each member's join or leave time, and recent events."""
         members = self.node.members
-        left = [one.name for one in members if one.state is State.LEFT]
+        left = [member.name for member in members if member.state is State.LEFT]
         pairs = []
         for name in (self.node.name, *members.by_name):
             time, leaves = self.last_intents.get(name, NO_INTENT)
@@ -297,7 +297,7 @@ class SerfDelegate(Delegate):
             self.events.first_time = remote.event_l_time
         self.is_synced = True
         slots = filter(None, remote.events or ())
-        window = [(one.l_time, event) for one in slots for event in one.events or ()]
+        window = [(slot.l_time, event) for slot in slots for event in slot.events or ()]
         are_new = [self._on_event(time, event) for time, event in window]
         is_full = len(window) >= MAX_SEEN
         if is_full and (are_new[0] or self.events.has_gap(window[0][0])):

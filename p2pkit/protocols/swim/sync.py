@@ -229,7 +229,7 @@ class Joiner:
         self.rejoiner = Rejoiner(
             node.ctx,
             self._probe,
-            lambda: {one.address for one in node.members if one.is_up},
+            lambda: {member.address for member in node.members if member.is_up},
             is_on=node.config.rejoin,
             interval_s=node.config.dead_probe_s,
         )

@@ -278,7 +278,7 @@ class Admission:
 
     def _evict_dead(self, address: Address) -> None:
         """Evict the longest-dead member at an address, or raise if all are up."""
-        here = (one for one in self.node.members if one.address == address)
+        here = (member for member in self.node.members if member.address == address)
         former = [one for one in here if not one.is_up]
         if not former:
             raise RemoteProtocolError("too many names at one address")

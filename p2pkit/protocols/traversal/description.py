@@ -57,8 +57,8 @@ def discover(node: Actor, server: Actor | None = None) -> Script:
 
 def _server_tables(node: Turn | Any) -> Iterator[PanelTable]:
     rows = (
-        (format_address(one.socket.address), list(one.permitted))
-        for one in node.turn.allocations.values()
+        (format_address(allocation.socket.address), list(allocation.permitted))
+        for allocation in node.turn.allocations.values()
     )
     yield PanelTable("TURN allocations", ("relayed address", "permitted hosts"), rows)
 
@@ -143,7 +143,7 @@ def _is_relayed(node: TraversalWrapper, peer: Address) -> bool:
 
 
 def _discover_nats(stage: Stage) -> Script:
-    yield [one.apply(_discover_nat, stage[0].address) for one in stage.alive]
+    yield [node.apply(_discover_nat, stage[0].address) for node in stage.alive]
 
 
 def _discover_nat(node: TraversalWrapper, server: Address) -> Operation[Any]:

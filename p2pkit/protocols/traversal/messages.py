@@ -40,7 +40,7 @@ PRIVATE_NETWORKS = tuple(
 @lru_cache(maxsize=65_536)
 def is_private(host: str) -> bool:
     try:
-        return any(ip_address(host) in one for one in PRIVATE_NETWORKS)
+        return any(ip_address(host) in network for network in PRIVATE_NETWORKS)
     except ValueError:
         return False
 

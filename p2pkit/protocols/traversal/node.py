@@ -61,5 +61,7 @@ class Turn(Protocol):
         self.turn.release(Client(peer, self.ctx.send_stream))
 
     def inspect(self) -> dict[str, Any]:
-        relayed = [one.socket.address for one in self.turn.allocations.values()]
+        relayed = [
+            allocation.socket.address for allocation in self.turn.allocations.values()
+        ]
         return {"role": "relay", "allocations": relayed}

@@ -207,7 +207,7 @@ class StunCodec:
             return struct.pack("!HH", message.channel, len(message.data)) + message.data
         first = METHOD_NUMBERS[type(message)] | message.kind
         data = struct.pack("!H2x", first) + message.tid
-        data += b"".join(_attribute(*one) for one in message.attributes)
+        data += b"".join(_attribute(*attribute) for attribute in message.attributes)
         if message.key:
             digest, size = DIGESTS[message.integrity]
             signature = hmac.digest(message.key, _with_length(data, 4 + size), digest)

@@ -16,7 +16,7 @@ BLOCKS = 300
 
 
 def _count_mined(trace: Iterable[Record], miner: str) -> int:
-    events = (one.event for one in trace if one.node == miner)
+    events = (record.event for record in trace if record.node == miner)
     return sum(isinstance(x, BlockAccepted) and x.sender is None for x in events)
 
 

@@ -66,22 +66,22 @@ def tips_in_time(trace: Iterable[Record], ax: Axes | None = None) -> Axes:
     tree = _tree(records)
     ax = axes_or_new(ax)
     moves: dict[str, list[tuple[float, str]]] = {name: [] for name in sorted(tree.tips)}
-    for one in records:
-        match one.event:
+    for record in records:
+        match record.event:
             case BlockAccepted(block=name, is_tip=True) if name in tree.blocks:
                 color = block_color(tree.blocks[name].number)
-                moves[one.node].append((one.at_s, color))
+                moves[record.node].append((record.at_s, color))
     first_s = min(row[0][0] for row in moves.values() if row)
     end_s = records[-1].at_s + 0.08 * (records[-1].at_s - first_s or 1)
     for place, row in enumerate(moves.values()):
         spans = [(a, b - a) for a, b in pairwise([*(at_s for at_s, _ in row), end_s])]
         colors = [color for _, color in row]
         ax.broken_barh(spans, (place - 0.4, 0.8), facecolors=colors)
-    forks = [one.at_s for one in tree.notes.values() if one.text.startswith("fork")]
+    forks = [note.at_s for note in tree.notes.values() if note.text.startswith("fork")]
     ax.vlines(forks, -0.5, len(moves) - 0.5, "black", "dotted", label="fork")
-    turns = [one for one in records if isinstance(one.event, Reorganized)]
-    rows = [list(moves).index(one.node) for one in turns]
-    times_s = [one.at_s for one in turns]
+    turns = [record for record in records if isinstance(record.event, Reorganized)]
+    rows = [list(moves).index(turn.node) for turn in turns]
+    times_s = [turn.at_s for turn in turns]
     ax.plot(times_s, rows, "kX", mec="white", ms=9, label="reorganization")
     ax.set_yticks(range(len(moves)), list(map(escape_mathtext, moves)), fontsize=7)
     ax.set(xlim=(first_s, end_s), ylim=(len(moves) - 0.5, -0.5))

@@ -15,7 +15,7 @@ from p2pkit.systems.bitcoin.protocol import COIN, Bitcoin
 
 def _check_ledger(run: Any) -> Verdict:
     """Check that after one more block all nodes agree on the tip and coin supply."""
-    owners = [one.wallet_address() for one in run.alive]
+    owners = [node.wallet_address() for node in run.alive]
     with suppress(RequestTimeout):
         run[0].mine()
     run.advance(2 * MAX_LATENCY_S)

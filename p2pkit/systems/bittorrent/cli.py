@@ -109,7 +109,7 @@ def _files_to_share(path: Path) -> list[File]:
     files, skipped = torrents.files_in(path)
     for one in skipped:
         warn(f"{one} is not shared: it is no readable file, or links out of the folder")
-    plain = [File(one.path, one.length) for one in files if one.link is None]
+    plain = [File(file.path, file.length) for file in files if file.link is None]
     with suppress(P2PError, OSError):  # `_write_torrent` reports a conflicting file
         earlier = _read_torrent(_torrent_path(path)).files
         if [replace(one, root=b"") for one in earlier if not one.is_padding] == plain:
@@ -149,7 +149,7 @@ def run_get(
     """
     wanted = _read(torrent)
     player = parse_address(http) if http else None
-    contacts = [parse_address(one) for one in peers]
+    contacts = [parse_address(peer) for peer in peers]
     if isinstance(wanted, Magnet):
         contacts += wanted.peers
     for note in wanted.notes:

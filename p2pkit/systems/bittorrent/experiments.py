@@ -123,7 +123,7 @@ def spread(
         name = f"n{i:02}"
         listen = (f"127.1.0.{i + 1}", PORT)
         nodes.append(sim.add(name, BitTorrent, listen, config=config))
-    peers = [one.protocol for one in nodes]
+    peers = [node.protocol for node in nodes]
     done_s: dict[int, float] = {}
     peers[0].take_part(metainfo, MemoryStore(data), (1 << metainfo.count) - 1)
     for i, peer in enumerate(peers[1:]):

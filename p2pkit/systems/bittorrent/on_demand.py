@@ -52,8 +52,8 @@ def piece_times(
     for download in downloads:
         sim.run(download, MAX_TIME_S)
     arrived_s = {
-        (int(one.node), one.event.index): one.at_s
-        for one in trace
-        if isinstance(one.event, PieceVerified)
+        (int(record.node), record.event.index): record.at_s
+        for record in trace
+        if isinstance(record.event, PieceVerified)
     }
     return [[arrived_s[i, n] for n in range(PIECES)] for i in range(1, viewers + 1)]

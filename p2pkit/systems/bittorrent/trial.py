@@ -33,7 +33,7 @@ class Sharer(BitTorrent):
 def _check_downloads(run: Any) -> Verdict:
     """Check that all honest peers get the intact file, even next to the polluter."""
     names = [run[i].name for i in range(len(run)) if i != _POLLUTER]
-    got = run.call_many([(one, "get", ()) for one in names], return_errors=True)
+    got = run.call_many([(name, "get", ()) for name in names], return_errors=True)
     found = dict(zip(names, got, strict=True))
     return check_each(
         "all nodes download the correct file", found, lambda one: one == _FILE
@@ -43,7 +43,7 @@ def _check_downloads(run: Any) -> Verdict:
 def _check_bans(run: Any) -> Verdict:
     """Check that no peer rejects more corrupt pieces than the file has pieces."""
     false = Counter(x.node for x in run.trace if isinstance(x.event, PieceRefused))
-    found = {one.name: false[one.name] for one in run.alive}
+    found = {node.name: false[node.name] for node in run.alive}
     return check_each(
         "few corrupt pieces are received", found, lambda one: one <= _TORRENT.count
     )

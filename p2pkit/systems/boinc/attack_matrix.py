@@ -17,10 +17,10 @@ def measure_cheating(seed: int, attacked: bool, flaw: str, **settings: Any) -> O
     settings |= {flaw: 0.2} if attacked else {}
     outcome, db, cheats = experiments.project(WORK_UNITS, 25, seed, **settings)
     tasks = db.tasks.values()
-    by_cheats = sum(one.host in cheats for one in tasks)
+    by_cheats = sum(task.host in cheats for task in tasks)
     harm = outcome.wrong
     if flaw == "greedy":
-        paid = [one.credit for one in tasks if one.credit]
+        paid = [task.credit for task in tasks if task.credit]
         harm = 1 - len(paid) * BoincConfig().gflop / sum(paid)
     return Outcome(max(0.0, harm), by_cheats, outcome.cost * WORK_UNITS - by_cheats)
 

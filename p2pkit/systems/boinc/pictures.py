@@ -38,7 +38,7 @@ MAX_ROWS = 40
 
 def tasks(report: Any, ax: Axes | None = None) -> Axes:
     """Draw a row per host and a bar per task; sample the hosts if there are many."""
-    hosts = sorted((_kind(report, one.name), one.name) for one in report.hosts)
+    hosts = sorted((_kind(report, host.name), host.name) for host in report.hosts)
     hosts = hosts[:: ceil(len(hosts) / MAX_ROWS) or 1]
     rows = {name: row for row, (_, name) in enumerate(hosts)}
     ax = ax or axes(height=1.2 + 0.2 * len(rows))

@@ -22,8 +22,10 @@ def _check_results(run: Any) -> Verdict:
     last = project.submit(_REVERSE, [b"last %d" % i for i in range(12)])
     with suppress(RequestTimeout):
         run.wait_until(lambda _: not project.inspect()["left"], timeout_s=120)
-    calls = [one for one in run.history if one.verb == "submit" and one.outcome == "ok"]
-    batches = sorted({last, *(one.result for one in calls)})
+    calls = [
+        call for call in run.history if call.verb == "submit" and call.outcome == "ok"
+    ]
+    batches = sorted({last, *(call.result for call in calls)})
     units = [unit for batch in batches for unit in project.units(batch)]
     right = sum(
         unit.output == unit.input[::-1]

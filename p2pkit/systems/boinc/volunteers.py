@@ -183,7 +183,7 @@ class Project(Closing):
         span = report.began_s, report.ended_s
         calls = [(i, "capacity", span) for i in range(1, len(self.cluster))]
         capacity: float = sum(self.cluster.call_many(calls))
-        needed = sum(one.quorum for one in report.units if one.state == "accepted")
+        needed = sum(unit.quorum for unit in report.units if unit.state == "accepted")
         return needed * report.gflop / capacity if capacity else 0.0
 
     def close(self) -> None:
@@ -198,7 +198,7 @@ class Project(Closing):
 
     def _volunteer_details(self) -> list[dict[str, Any]]:
         nodes = self.cluster.snapshot(details=True).nodes[1:]
-        return [one.details for one in nodes if one.details]
+        return [node.details for node in nodes if node.details]
 
     def _wait(self, batch: str, size: int, until_s: float) -> str:
         """Wait for a batch; return why it was abandoned, or "" if it finished."""
@@ -287,7 +287,9 @@ def grid(
         with closing(progress_bar(progress, "computing", len(futures), "unit")) as bar:
             for _ in distributed.as_completed(futures, loop=client.loop):
                 bar.update(1)
-        good = iter(client.gather([one for one in futures if one.status != "error"]))
+        good = iter(
+            client.gather([future for future in futures if future.status != "error"])
+        )
         results = [
             _job_failed(i, one.exception()) if one.status == "error" else next(good)
             for i, one in enumerate(futures)
@@ -301,7 +303,7 @@ def _job_failed(index: int, error: BaseException) -> JobFailed:
 
 
 def _raise_if_failed(results: list[Any]) -> list[Any]:
-    if failed := [one for one in results if isinstance(one, JobFailed)]:
+    if failed := [result for result in results if isinstance(result, JobFailed)]:
         rest = f"{len(failed)} of {len(results)} failed; this error's .results has all"
         error = JobFailed(f"{failed[0]} ({rest})")
         error.results = results

@@ -70,7 +70,7 @@ def pollution(seed: int, attacked: bool, hashes: bool) -> Outcome:
         for downloader in downloaders:
             for file in downloader.files.values():
                 file.hashes = [_AnyHash()] * 6
-    arena.sim.run_until(lambda: all(one.done for one in downloads), LIMIT_S)
+    arena.sim.run_until(lambda: all(download.done for download in downloads), LIMIT_S)
     return arena.outcome(fmean(not x.done or x.result != data for x in downloads))
 
 

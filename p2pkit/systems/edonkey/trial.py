@@ -39,7 +39,7 @@ def check_downloads(run: Any) -> Verdict:
     """Check that every peer can download the intact file after the faults end."""
     run[SEEDER].seed(True)  # a crash loses what was shared from memory
     names = [run[i].name for i in range(FIREWALLED, len(run))]
-    calls = [(one, "get", ()) for one in names]
+    calls = [(name, "get", ()) for name in names]
     got = run.call_many(calls, timeout_s=DOWNLOAD_TIMEOUT_S, return_errors=True)
     found = dict(zip(names, got, strict=True))
     return check_each(

@@ -94,8 +94,8 @@ def run_get(
     if not contacts:
         reason = f"no peer was given to fetch {root} from: add --peer MULTIADDRESS"
         raise core.LocalProtocolError(reason)
-    for one in contacts:
-        require_loopback(one.address, outside=outside)
+    for contact in contacts:
+        require_loopback(contact.address, outside=outside)
     path = folder / decode_name(encode_name(names[-1] if names else str(root)))
     if not names and has_cid(path, root):
         _report(root, path, 0)
@@ -137,7 +137,7 @@ async def _fetch(
         elif dial.error and not fetched.done:
             warn(str(dial.error))
 
-    listen = loopback_for([one.address for one in contacts])
+    listen = loopback_for([contact.address for contact in contacts])
     if outside:
         listen = "::" if ":" in listen[0] else "0.0.0.0", 0
     network = Network(seed=secrets.randbits(256), on_record=on_record, outside=outside)
@@ -146,7 +146,7 @@ async def _fetch(
             ipfs: Ipfs = network.add(NAME, Ipfs, listen).protocol
             ipfs.blocks = blocks
             fetched = ipfs.fetch(what)
-            dials = [ipfs.connect(str(one)) for one in contacts]
+            dials = [ipfs.connect(str(contact)) for contact in contacts]
             for dial in dials:
                 dial.then(on_dialed)
             return Cid.parse(await network.run(fetched, inf))  # has its own timeouts

@@ -60,7 +60,7 @@ class ResponseBuilder:
         form = self._option("format", "", "raw", "car")
         root, names = parse_path(self.request.path)
         steps = self._fetch_and_walk(resolve(self.blocks, root, names))
-        self.path = [one async for one in steps]
+        self.path = [step async for step in steps]
         cid = self.path[-1]
         if form == "raw":
             headers = self._headers(f"{IPLD}raw", f"{cid}.raw", f"{cid}.bin")
@@ -123,7 +123,7 @@ class ResponseBuilder:
     async def _folder(self, cid: Cid) -> Response | StreamedResponse:
         """Return the folder's ``index.html``, or else a listing."""
         steps = self._fetch_and_walk(scan(self.blocks, cid))
-        names = sorted([one.name async for one in steps if isinstance(one, Link)])
+        names = sorted([step.name async for step in steps if isinstance(step, Link)])
         here = quote(self.request.path.rstrip("/"))
         if b"index.html" in names:
             steps_to = self._fetch_and_walk(resolve(self.blocks, cid, ["index.html"]))
@@ -191,7 +191,7 @@ def _parse_accept(accept: str) -> dict[str, str]:
     for offer in accept.lower().replace(" ", "").split(","):
         kind, *parameters = offer.split(";")
         if kind in (f"{IPLD}raw", f"{IPLD}car"):
-            pairs = (one.partition("=") for one in parameters)
+            pairs = (parameter.partition("=") for parameter in parameters)
             options = {f"car-{name}": value for name, _, value in pairs}
             return {"format": kind.removeprefix(IPLD), **options}
     return {}

@@ -98,8 +98,10 @@ def add_path(
 
 def has_cid(path: Path, cid: Cid) -> bool:
     """Return whether `path` hashes to this CID under one of the known profiles."""
-    profiles = [one for one in PROFILES.values() if one.version == cid.version]
-    cids = (add_path(path, None, one, hidden=True) for one in profiles)
+    profiles = [
+        profile for profile in PROFILES.values() if profile.version == cid.version
+    ]
+    cids = (add_path(path, None, profile, hidden=True) for profile in profiles)
     return os.path.lexists(path) and cid in cids
 
 

@@ -11,9 +11,9 @@ from p2pkit.systems.ipfs.protocol import Ipfs
 
 def _check_content(run: Any) -> Verdict:
     """Check that every node can fetch all content that any node has added."""
-    if not any(one.outcome == "ok" for one in run.history):
+    if not any(call.outcome == "ok" for call in run.history):
         run[0].add({"a": b"last"})  # otherwise there is nothing to check
-    adds = [one for one in run.history if one.verb == "add" and one.outcome == "ok"]
+    adds = [call for call in run.history if call.verb == "add" and call.outcome == "ok"]
     pairs = [(node, add) for node in range(len(run)) for add in adds]
     asked = [(node, "get", (add.result,)) for node, add in pairs]
     got = zip(run.call_many(asked, return_errors=True), pairs, strict=True)

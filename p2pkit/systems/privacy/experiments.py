@@ -144,7 +144,7 @@ def first_spy(
 
     def is_seen() -> bool:
         events = (one.event for one in world.log)
-        return any(isinstance(one, Heard) and one.what == rumor for one in events)
+        return any(isinstance(event, Heard) and event.what == rumor for event in events)
 
     if world.spies:
         for node in world.honest:
@@ -207,7 +207,9 @@ def broadcast_cost(
         world.records.clear()
         node.protocol.publish(_rumor(node))
         world.sim.advance(LIMIT_S)
-        times = [one.at_s for one in world.records if isinstance(one.event, Learned)]
+        times = [
+            record.at_s for record in world.records if isinstance(record.event, Learned)
+        ]
         if len(times) < nodes:
             reason = f"a rumor reached {len(times)} of {nodes} nodes: raise the degree"
             raise LabError(reason)
@@ -376,7 +378,7 @@ def lookups(
 def _bytes_of(node: Node) -> int:
     """Return one node's traffic; a cluster's includes all nodes' table maintenance."""
     tallies = *node.counters.sent.values(), *node.counters.received.values()
-    return sum(one.payload_bytes for one in tallies)
+    return sum(tally.payload_bytes for tally in tallies)
 
 
 def swarm_census(seed: int, nodes: int = 50, members: int = 20) -> float:

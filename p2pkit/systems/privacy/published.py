@@ -156,8 +156,8 @@ def _measure_capture(options: ExperimentOptions) -> Iterator[Row]:
                 path = [*sender.send(to.address, message), to.address]
             *relays, last = experiments.hop_views(cluster, seen, path, message)
             ends = {sender.name, to.name}
-            both_ends += [ends <= {one["node"], *one["peers"]} for one in relays]
-            payload += [one["reads_message"] for one in relays]
+            both_ends += [ends <= {relay["node"], *relay["peers"]} for relay in relays]
+            payload += [relay["reads_message"] for relay in relays]
             delivered.append(last["reads_message"])
     setting = "each hop's packets on real sockets, opened with its own key"
     yield _row(setting, "relay sees both ends", both_ends, 0.0, "by design", GATE_EXACT)

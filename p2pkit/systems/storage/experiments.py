@@ -76,7 +76,9 @@ def sampled_unavailability(
     reads: measuring a loss of one in a million would take too many.
     """
     places = placement(cluster).values()
-    holds = np.array([[n.name in one for one in places] for n in cluster], np.float32)
+    holds = np.array(
+        [[n.name in place for place in places] for n in cluster], np.float32
+    )
     rng = np.random.default_rng(cluster.seed)
     shares = []
     for _ in range(BATCHES):
@@ -112,7 +114,7 @@ def outage(cluster: Cluster, values: Mapping[Id, bytes], kill: int) -> Outage:
     if not 0 <= kill <= len(cluster.alive) - n:
         reason = f"repair needs {n} nodes that stay alive: kill fewer than {kill}"
         raise LabError(reason)
-    names = [one.name for one in cluster.alive]
+    names = [node.name for node in cluster.alive]
     dead = seeded(cluster.seed, "outage").sample(names, kill)
     left = fragments_left(cluster, without=dead)
     survivable = {key for key in values if left[key] >= k}

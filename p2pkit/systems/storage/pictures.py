@@ -151,6 +151,6 @@ def _precedes(a: Reading, b: Reading) -> bool:
 
 
 def _label(state: Reading, names: dict[str, str]) -> str:
-    values = "  |  ".join(repr(one)[2:-1][:MAX_VALUE_CHARS] for one in state.values)
+    values = "  |  ".join(repr(value)[2:-1][:MAX_VALUE_CHARS] for value in state.values)
     counts = (f"{names.get(who.split('/')[0], who)}: {n}" for who, n in state.context)
     return f"{values or 'nothing'}\n[{', '.join(counts)}]"

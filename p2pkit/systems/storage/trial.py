@@ -56,7 +56,7 @@ def register_trial(*promises: str, **settings: Any) -> Trial:
     **settings
         Settings of the store, such as ``r=1``, and of the `Trial`.
     """
-    if unknown := [one for one in promises if one not in GUARANTEES]:
+    if unknown := [promise for promise in promises if promise not in GUARANTEES]:
         known = ", ".join(GUARANTEES)
         reason = f"there is no promise {unknown[0]!r}; there are {known}"
         raise LabError(reason)

@@ -13,7 +13,7 @@ def stream_pollution(seed: int, attacked: bool, hashes: bool) -> Outcome:
     played = list[bytes]()
     source, *viewers = nodes = [arena.add(Stream) for _ in range(9)]
     nodes += [arena.add(StreamPolluter, attacks=True) for _ in range(3 * attacked)]
-    for relay in (one.spreading for one in viewers):
+    for relay in (viewer.spreading for viewer in viewers):
         relay.playback.on_segment = lambda one: played.append(b"".join(one.chunks))
         if not hashes:
             relay.buffer.is_valid = lambda _: True

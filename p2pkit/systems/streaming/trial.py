@@ -18,9 +18,13 @@ def _check_playback(run: Any) -> Verdict:
     run.pause(2)
     run.restart(1)
     run.advance(12)
-    got = Counter(one.node for one in run.trace if isinstance(one.event, Buffered))
+    got = Counter(
+        record.node for record in run.trace if isinstance(record.event, Buffered)
+    )
     viewers = [run[i].name for i in range(1, len(run)) if i != 2]
-    right = sum(got[one] >= 7 for one in viewers)  # a late joiner may miss segment 1
+    right = sum(
+        got[viewer] >= 7 for viewer in viewers
+    )  # a late joiner may miss segment 1
     detail = f"The viewers received {dict(got)}."
     return Verdict("viewers receive the stream", right, len(viewers), detail)
 
@@ -28,8 +32,8 @@ def _check_playback(run: Any) -> Verdict:
 def _check_eviction(run: Any) -> Verdict:
     """Check that all nodes have dropped their links to the paused viewer."""
     run.advance(15)
-    alive = [one for one in run.snapshot().nodes if one.state == "alive"]
-    found = {one.name: [edge.to.address for edge in one.edges] for one in alive}
+    alive = [node for node in run.snapshot().nodes if node.state == "alive"]
+    found = {node.name: [edge.to.address for edge in node.edges] for node in alive}
     return check_each(
         "an unresponsive peer is dropped", found, lambda x: run[2].address not in x
     )

@@ -127,7 +127,7 @@ def replay(
 ) -> tuple[int, UploadNetwork]:
     """Replay an old release; return the number of downgrades, and the network."""
     crowd, release = _build_fleet(machines + 1, seed)
-    _, replayer, *others = [one.protocol for one in crowd.nodes]
+    _, replayer, *others = [node.protocol for node in crowd.nodes]
     old = release(b"with a hole")
     crowd.advance(3)
     release(b"mended")

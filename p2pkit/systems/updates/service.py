@@ -85,7 +85,7 @@ class PackageScanner:
 
     def _paths(self) -> Iterator[Path]:
         for root in self.roots:
-            below = [Path(at, one) for at, _, names in os.walk(root) for one in names]
+            below = [Path(at, name) for at, _, names in os.walk(root) for name in names]
             for path in sorted(below) or [root]:
                 is_package = path.suffix == ".deb" or indexes.project_of(path.name)
                 if is_package and path.name[0] != "." and os.path.isfile(path):

@@ -22,7 +22,7 @@ def _check_release(run: Any) -> Verdict:
             run.kill(1)
     run.restart(1)
     run.advance(5)
-    held = [one.read("patch") for one in run.alive]
+    held = [node.read("patch") for node in run.alive]
     return Verdict("all nodes are updated", held.count(b"mended"), len(held), f"{held}")
 
 

@@ -46,8 +46,8 @@ class _Links(NamedTuple):
 def _links(node: Chord) -> _Links:
     return _Links(
         int(node.predecessor.id) if node.predecessor else None,
-        [int(one.id) for one in node.successors],
-        list(dict.fromkeys(int(one.id) for one in node.fingers)),
+        [int(successor.id) for successor in node.successors],
+        list(dict.fromkeys(int(finger.id) for finger in node.fingers)),
     )
 
 
@@ -70,7 +70,7 @@ class _Ring:
         self.stage = stage
         self.sent = sent
         self.nodes = all_nodes(stage)
-        self.bits = shown_bits([one.id for one in stage.seats], MIN_SHOWN_BITS)
+        self.bits = shown_bits([seat.id for seat in stage.seats], MIN_SHOWN_BITS)
         self.size: int = 2**self.bits
         self.key = Id(stage.memory.get("key", 2 ** (ID_BITS - 2)))
         self.links: dict[str, _Links] = {}
@@ -92,7 +92,7 @@ class _Ring:
     def clockwise(self, start: int) -> list[str]:
         """Return the live nodes after an id."""
         nodes = sorted(self.stage.alive, key=lambda one: distance(start, one.id))
-        return [one.name for one in nodes]
+        return [node.name for node in nodes]
 
     @property
     def owner(self) -> str:
@@ -102,14 +102,14 @@ class _Ring:
 
     def read_links(self) -> Script:
         alive = self.stage.alive
-        found = yield [one.apply(_links) for one in alive]
+        found = yield [node.apply(_links) for node in alive]
         self.links = {one.name: x for one, x in zip(alive, found, strict=True)}
 
     def successor(self, name: str) -> str:
         return self.stage.name_of(self.links[name].successors[0])
 
     def fingers(self, name: str) -> list[str]:
-        return [self.stage.name_of(one) for one in self.links[name].fingers]
+        return [self.stage.name_of(finger) for finger in self.links[name].fingers]
 
     def known_to(self, name: str) -> dict[str, int]:
         ids = [*self.links[name].successors, *self.links[name].fingers]
@@ -139,9 +139,9 @@ class _Ring:
         }
         requests = [one for one in sent if is_a(one.message, "FindSuccessor")]
         exchanges = [
-            (one, replies.get((one.target, one.message.tid)))
-            for one in requests
-            if one.source == self.asker and one.message.key == self.key
+            (request, replies.get((request.target, request.message.tid)))
+            for request in requests
+            if request.source == self.asker and request.message.key == self.key
         ]
         return contact and self.stage.name_of(contact.address), exchanges
 
@@ -162,8 +162,8 @@ class _Ring:
         return Slide(text, looks, trails, **parts)
 
     def ring(self, *but: str) -> list[Trail]:
-        names = (one for one in self.links if one not in but)
-        return [Trail((one, self.successor(one)), "", KNOWS) for one in names]
+        names = (link for link in self.links if link not in but)
+        return [Trail((name, self.successor(name)), "", KNOWS) for name in names]
 
     def pointers(self, name: str, but: Iterable[str] = ()) -> list[Trail]:
         peers = (one for one in self.known_to(name) if one not in but)
@@ -370,7 +370,7 @@ def look_up(stage: Stage, sent: list[Sent]) -> Script:
     if ring.is_closed():
         return
     for rounds in range(1, MAX_REPAIR_ROUNDS + 1):
-        yield [one.maintain() for one in stage.alive]
+        yield [node.maintain() for node in stage.alive]
         yield from ring.read_links()
         if ring.is_closed():
             text = (

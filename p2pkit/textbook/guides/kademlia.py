@@ -86,7 +86,7 @@ class _Lookups:
         self.nodes = all_nodes(stage)
         self.value = value
         self.key = hash_of(value)
-        self.bits = shown_bits([one.id for one in stage.seats], MIN_SHOWN_BITS)
+        self.bits = shown_bits([seat.id for seat in stage.seats], MIN_SHOWN_BITS)
         self.holders: list[str] = []
         self.asker = ""
         self.known: list[str] = []
@@ -152,7 +152,7 @@ class _Lookups:
 
     def read_holders(self) -> Script:
         alive = self.stage.alive
-        held = yield [one.apply(_holds, self.key) for one in alive]
+        held = yield [node.apply(_holds, self.key) for node in alive]
         names = (one.name for one, holds in zip(alive, held, strict=True) if holds)
         self.holders = self.closest_first(names)
 
@@ -239,10 +239,10 @@ class _Lookups:
         yield from self.read_holders()
         new = [one for one in self.holders if one not in before]
         stores = [x for x in self.sent[start:] if is_a(x.message, "Store")]
-        stores = [one for one in stores if one.target in new]
+        stores = [store for store in stores if store.target in new]
         yield self.slide(
             f"{holder} looks up the key, and sends a new copy to {listed(new)}.",
-            messages=[Trail((holder, one.target), "", REQUEST) for one in stores],
+            messages=[Trail((holder, store.target), "", REQUEST) for store in stores],
             sent=stores,
         )
 
@@ -271,8 +271,8 @@ def _introduce(story: _Lookups) -> Script:
     formula = f"{story.binary(example.id)} XOR {key}"
     result = f"{story.binary(example.id ^ story.key)} = {story.distance(example.name)}"
     yield story.slide(f"Distance is XOR: {example} has d = {formula} = {result}.")
-    contacts = [contact_at(one.address) for one in nodes.values()]
-    yield [one.apply(_keep_farthest, contacts, story.key) for one in nodes.values()]
+    contacts = [contact_at(node.address) for node in nodes.values()]
+    yield [node.apply(_keep_farthest, contacts, story.key) for node in nodes.values()]
     yield nodes[ranked[0]].put(story.value)
     yield from story.read_holders()
     expect(story.holders == ranked[:2], f"the value went to {listed(story.holders)}")
@@ -316,7 +316,7 @@ def _script(stage: Stage, sent: list[Sent]) -> Script:
     yield from story.read_holders()
     yield story.slide(f"Now {victim} crashes, and no node is told.")
     exchanges = yield from story.run_lookup()
-    known = [one.request.target for one in exchanges].index(victim)
+    known = [exchange.request.target for exchange in exchanges].index(victim)
     for request, reply in exchanges[:known]:
         story.asked.append(request.target)
         story.tell_reply(request.target, reply)
@@ -324,7 +324,7 @@ def _script(stage: Stage, sent: list[Sent]) -> Script:
         f"{story.asker} looks it up again, and asks {listed(story.asked)} first.",
         trails=[],
         messages=story.requests(),
-        sent=[one.request for one in exchanges[:known]],
+        sent=[exchange.request for exchange in exchanges[:known]],
     )
     yield from story.tell(exchanges[known:])
     yield from story.tell_repair()

@@ -81,7 +81,7 @@ class _PacketStory:
         return Id(m.Item(m.encode_value(self.value)).target)
 
     def slide(self, text: str, opened: Opened | None = None) -> Slide:
-        holders = [one.name for one in self.holders]
+        holders = [holder.name for holder in self.holders]
         looks = {}
         for name, position in zip(self.stage.memory["order"], PLACES, strict=True):
             color = ASKER if name == self.asker else "gray"
@@ -93,7 +93,7 @@ class _PacketStory:
 
     def find_holders(self) -> Script:
         alive = self.stage.alive
-        held = yield [one.apply(_holds, self.key) for one in alive]
+        held = yield [node.apply(_holds, self.key) for node in alive]
         self.holders = [one for one, holds in zip(alive, held, strict=True) if holds]
 
     def store_value(self) -> Script:
@@ -103,7 +103,7 @@ class _PacketStory:
             self.value = self.stage.memory["value"] = word.encode()
             yield min(nodes, key=lambda one: one.id ^ self.key).put(self.value)
             yield from self.find_holders()
-            holders = {one.id for one in self.holders}
+            holders = {holder.id for holder in self.holders}
             tables = yield [one.apply(_contacts) for one in nodes]
             for node, contacts in zip(nodes, tables, strict=True):
                 if holders.isdisjoint([node.id, *contacts]):
@@ -169,11 +169,11 @@ class _PacketStory:
     def tell_messages(self, messages: Sequence[Sent]) -> Iterator[Slide]:
         """Tell each message, but all requests to one node in one slide."""
         requests = Counter(x.target for x in messages if isinstance(x.message, m.Get))
-        for one in messages:
-            if not isinstance(one.message, m.Get):
-                yield self.tell_message(one)
-            elif one.target in requests:
-                yield self.tell_message(one, requests.pop(one.target))
+        for message in messages:
+            if not isinstance(message.message, m.Get):
+                yield self.tell_message(message)
+            elif message.target in requests:
+                yield self.tell_message(message, requests.pop(message.target))
 
     def tell_message(self, sent: Sent, times: int = 1) -> Slide:
         opened = Opened([sent], "payload")
@@ -191,9 +191,9 @@ class _PacketStory:
         return self.slide(text, opened._replace(marked=["value"], value=self.value))
 
     def tell_cost(self, messages: Sequence[Sent]) -> Iterator[Slide]:
-        wire_bytes = sum(one.wire_bytes for one in messages)
-        header_bytes = sum(one.header_bytes for one in messages)
-        is_found = any(getattr(one.message, "item", None) for one in messages)
+        wire_bytes = sum(message.wire_bytes for message in messages)
+        header_bytes = sum(message.header_bytes for message in messages)
+        is_found = any(getattr(message.message, "item", None) for message in messages)
         total = Opened(messages, "value", value=self.value * is_found)
         packets = counted(len(messages), "packet")
         yield self.slide(
@@ -227,7 +227,7 @@ def _script(stage: Stage, sent: list[Sent]) -> Script:
     asker = yield from story.store_value()
     messages = yield from story.look_up(asker)
     expect(messages[-1].message.item, "the lookup did not find the value")
-    ends = [name for one in messages for name in (one.source, one.target)]
+    ends = [name for message in messages for name in (message.source, message.target)]
     stage.memory["order"] = list(dict.fromkeys([*ends, *(x.name for x in stage.seats)]))
     holders = listed(story.holders)
     yield story.slide(
@@ -244,8 +244,8 @@ def look_up(stage: Stage, sent: list[Sent]) -> Script:
     story = _PacketStory(stage, sent)
     yield from story.find_holders()
     yield story.slide(f"The value is now at {listed(story.holders)}.")
-    holders = {one.name for one in story.holders}
-    others = [one for one in stage.alive if one.name not in holders]
+    holders = {holder.name for holder in story.holders}
+    others = [node for node in stage.alive if node.name not in holders]
     if not others:
         yield story.slide("Every live node holds the value: restart another one.")
         return

@@ -7,7 +7,7 @@ from p2pkit.core.description import Actor, Stage
 
 def all_nodes(stage: Stage) -> dict[str, Actor]:
     """Return the nodes by name, the dead ones too."""
-    return {one.name: stage[one.index] for one in stage.seats}
+    return {seat.name: stage[seat.index] for seat in stage.seats}
 
 
 def choose_actor(stage: Stage, unfit: Container[str] = ()) -> str:
@@ -17,7 +17,7 @@ def choose_actor(stage: Stage, unfit: Container[str] = ()) -> str:
     what has changed. Otherwise it is another one.
     """
     last = stage.memory.get("actor")
-    alive = [one.name for one in stage.alive]
+    alive = [node.name for node in stage.alive]
     fit = [name for name in alive if name not in unfit] or alive
     if last not in fit or stage.memory.get("alive") == alive:
         last = stage.rng.choice([name for name in fit if name != last] or fit)
@@ -28,4 +28,4 @@ def choose_actor(stage: Stage, unfit: Container[str] = ()) -> str:
 def note_action(stage: Stage, actor: str) -> None:
     """Remember which node acts, and among which nodes."""
     stage.memory["actor"] = actor
-    stage.memory["alive"] = [one.name for one in stage.alive]
+    stage.memory["alive"] = [node.name for node in stage.alive]

@@ -70,14 +70,14 @@ class _RumorStory:
         return Slide(
             text,
             looks,
-            [_arrow(one) for one in self.calls if calls and one not in calls],
-            [_arrow(one) for one in calls],
-            sent=[message for one in calls for message in one.sent],
+            [_arrow(call) for call in self.calls if calls and call not in calls],
+            [_arrow(call) for call in calls],
+            sent=[message for call in calls for message in call.sent],
         )
 
     def read_state(self) -> Script:
         alive = self.stage.alive
-        states = yield [one.apply(_state, self.rumor) for one in alive]
+        states = yield [node.apply(_state, self.rumor) for node in alive]
         by_name = {one.name: x for one, x in zip(alive, states, strict=True)}
         self.informed = [name for name, (knows, _) in by_name.items() if knows]
         self.wasted = {
@@ -132,7 +132,7 @@ class _RumorStory:
         if not self.calls:
             text = f"Round {self.round}: each spreader still waits for a dead peer."
             return self.slide(text)
-        new = sorted({one.target for one in self.calls if one.was_news})
+        new = sorted({call.target for call in self.calls if call.was_news})
         who = f"{len(self.calls)} spreaders call"
         if len(self.calls) == 1:
             who = f"{self.calls[0].source} calls at random"
@@ -154,8 +154,8 @@ class _RumorStory:
             yield self.slide(f"We skip to round {self.round}: {state}.")
         else:
             yield self.slide(f"After {counted(self.round, 'round')}, {state}.")
-        alive = [one.name for one in self.stage.alive]
-        if missed := [one for one in alive if one not in self.informed]:
+        alive = [node.name for node in self.stage.alive]
+        if missed := [node for node in alive if node not in self.informed]:
             yield self.slide(f"By chance, the rumor never reached {listed(missed)}.")
         else:
             yield self.slide(

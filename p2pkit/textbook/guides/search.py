@@ -141,19 +141,21 @@ class _Flood(_Search):
         """Return the queries, those that were news, and the messages of the hit."""
         _, sent = yield from self.search(ttl=ttl)
         queries = _of_type(sent, "Query")
-        ids = {one.message.id for one in queries}
+        ids = {query.message.id for query in queries}
         first_from = {
             name: self.stage.name_of(heard.sender)
             for name, heard in self.stage.events(Heard)
             if heard.what in ids and heard.sender is not None
         }
-        firsts = [one for one in queries if first_from.get(one.target) == one.source]
+        firsts = [
+            query for query in queries if first_from.get(query.target) == query.source
+        ]
         self.reached = {self.searcher: f"TTL {ttl}"}
         return queries, firsts, _of_type(sent, "QueryHit")
 
     def arrive(self, firsts: Iterable[Sent]) -> None:
-        for one in firsts:
-            self.reached[one.target] = f"TTL {one.message.ttl - one.message.hops}"
+        for first in firsts:
+            self.reached[first.target] = f"TTL {first.message.ttl - first.message.hops}"
 
     def tell_waves(self, queries: list[Sent], firsts: list[Sent]) -> Iterator[Slide]:
         earlier: list[Sent] = []
@@ -273,7 +275,7 @@ WALK_RULE = "The walker carries the address of the node that searches."
 
 class _Walk(_Search):
     def visit(self, steps: Iterable[Sent]) -> None:
-        self.reached |= {one.target: f"step {one.message.hops}" for one in steps}
+        self.reached |= {step.target: f"step {step.message.hops}" for step in steps}
 
     def tell_step(self, step: Sent, came_from: str | None) -> str:
         source = step.source
@@ -353,7 +355,7 @@ class _Walk(_Search):
         searcher = self.searcher
         hits, sent = yield from self.search(walkers=walkers, wait_s=WAIT_S)
         steps = _of_type(sent, "Query")
-        first = [one for one in steps if one.message.hops == 1]
+        first = [step for step in steps if step.message.hops == 1]
         self.visit(first)
         counts = Counter(one.target for one in first)
         yield self.slide(
@@ -367,15 +369,15 @@ class _Walk(_Search):
         if hits:
             yield self.winner_slide(steps, victim)
             return
-        lost = sum(one.target == victim for one in steps)
+        lost = sum(step.target == victim for step in steps)
         expect(lost == walkers, f"{walkers - lost} walkers found nothing")
-        self.reached = dict.fromkeys((one.target for one in steps), "")
+        self.reached = dict.fromkeys((step.target for step in steps), "")
         text = f"By chance all {walkers} step onto {victim}, so this search fails too."
         yield self.slide(text, _arrows(steps, WALKER))
         yield from self.repair(victim, 2 * walkers)
 
     def winner_slide(self, steps: list[Sent], victim: str) -> Slide:
-        path = [next(one for one in steps if one.target == self.holder)]
+        path = [next(step for step in steps if step.target == self.holder)]
         while (hops := path[0].message.hops - 1) > 0:
             earlier = (x for x in steps if x.message.hops == hops)
             path.insert(0, next(x for x in earlier if x.target == path[0].source))
@@ -383,7 +385,7 @@ class _Walk(_Search):
         self.visit(path)
         found = f"reaches {self.holder} in {len(path)} steps"
         text = f"They move independently, and the fastest {found}."
-        if lost := [one for one in steps if one.target == victim]:
+        if lost := [step for step in steps if step.target == victim]:
             walkers = counted(len(lost), "walker")
             text = f"With {walkers} lost at {victim}, another {found}."
         trails = _arrows(lost, WALKER, "lost")

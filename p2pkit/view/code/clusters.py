@@ -63,7 +63,9 @@ def simulation_of(cluster: Cluster) -> Simulation:
 def nodes_of(simulation: Simulation | None) -> list[NodeFrame]:
     """Return the nodes of a simulation, without calling them."""
     nodes = simulation.nodes.values() if simulation else ()
-    return [NodeFrame(one.name, one.me.id, one.me.address, "alive") for one in nodes]
+    return [
+        NodeFrame(node.name, node.me.id, node.me.address, "alive") for node in nodes
+    ]
 
 
 def code_run(cluster: Cluster, tracer: LineTracer, layout: Layout) -> CodeRun:

@@ -364,7 +364,7 @@ def _call_text(entry: journal.Entry, cluster: Cluster, has_failed: bool) -> str:
         args = args[2:]
     elif not (has_failed or name in ("call_many", "begin", "act")):
         return ""
-    parts = [show(one, max_chars=24) for one in args]
+    parts = [show(arg, max_chars=24) for arg in args]
     parts += [f"{key}={show(one, max_chars=24)}" for key, one in kwargs.items()]
     return f"{name}({', '.join(parts)})"
 
@@ -396,7 +396,7 @@ def _messages(cluster: Cluster) -> Counter[str]:
 
 def _state_of(cluster: Cluster) -> tuple[int, list[dict[str, Any]]]:
     simulation = clusters.simulation_of(cluster)
-    nodes = [attributes_of(one.protocol) for one in simulation.nodes.values()]
+    nodes = [attributes_of(node.protocol) for node in simulation.nodes.values()]
     return simulation.wire_digest, nodes
 
 

@@ -213,10 +213,11 @@ class Comparison:
         if joining["focus"] is not None or operation["focus"] is not None:
             return ": the edited lines ran, with the same effects"
         phases = [x for side in self._sides for x in (side.joining, side.operation)]
-        is_whole = not any(one.has_gaps for one in phases)
+        is_whole = not any(phase.has_gaps for phase in phases)
         are_statements = all(
-            one.listing.statements(one.edited_rows) == set(one.edited_rows)
-            for one in self._narrators
+            narrator.listing.statements(narrator.edited_rows)
+            == set(narrator.edited_rows)
+            for narrator in self._narrators
         )
         return ": the edited lines did not run" if is_whole and are_statements else ""
 
@@ -315,10 +316,10 @@ def _values_of(side: Side, listing: Listing) -> dict[str, Any]:
     """Return the settings of a run, and the constants that its functions name."""
     fields = getattr(side.config, "__struct_fields__", ())
     values = {name: plain_copy(getattr(side.config, name)) for name in fields}
-    names = {name for one in listing.functions for name in one.code.co_names}
+    names = {name for function in listing.functions for name in function.code.co_names}
     for name in sorted(filter(str.isupper, names)):
         spaces = [one.__globals__ for one in methods_of(side.kind)]
-        value = next((one[name] for one in spaces if name in one), None)
+        value = next((space[name] for space in spaces if name in space), None)
         value = getattr(side.kind, name, value)
         if isinstance(value, (int, float, str, bytes)):
             values[name] = value

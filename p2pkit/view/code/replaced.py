@@ -88,7 +88,7 @@ def _notebook_values(kind: type[Any]) -> Iterator[tuple[str, Any]]:
         steps = (
             x for one in nested_code(method.__code__) for x in dis.get_instructions(one)
         )
-        for name in (one.argval for one in steps if one.opname == "LOAD_GLOBAL"):
+        for name in (step.argval for step in steps if step.opname == "LOAD_GLOBAL"):
             value = namespace.get(name)
             is_imported = callable(value) and _module_of(value) != method.__module__
             if is_imported or isinstance(value, (type, ModuleType)) or value is None:
@@ -144,10 +144,10 @@ def _constants(body: list[ast.stmt]) -> list[ast.stmt]:
     }
     read = _names(definitions)
     found = []
-    for one in reversed(assignments):
-        if _stored(one) & read and not _stored(one) & changed:
-            found.append(one)
-            read |= _names([one])
+    for assignment in reversed(assignments):
+        if _stored(assignment) & read and not _stored(assignment) & changed:
+            found.append(assignment)
+            read |= _names([assignment])
     return found
 
 
@@ -171,7 +171,9 @@ def _called(node: ast.AST) -> Iterator[ast.expr]:
     if isinstance(node, ast.Call):
         yield node.func
     decorators = getattr(node, "decorator_list", [])
-    yield from (one for one in decorators if not isinstance(one, ast.Call))
+    yield from (
+        decorator for decorator in decorators if not isinstance(decorator, ast.Call)
+    )
     if isinstance(node, (ast.FunctionDef, ast.AsyncFunctionDef, ast.Lambda)):
         children = [node.args, *decorators]
     else:
@@ -209,7 +211,7 @@ def _names(trees: Iterable[ast.AST]) -> set[str]:
 
 def _stored(tree: ast.AST) -> set[str]:
     names = (one for one in ast.walk(tree) if isinstance(one, ast.Name))
-    return {one.id for one in names if isinstance(one.ctx, ast.Store)}
+    return {name.id for name in names if isinstance(name.ctx, ast.Store)}
 
 
 def _accessed(tree: ast.AST) -> set[str]:
@@ -220,4 +222,4 @@ def _accessed(tree: ast.AST) -> set[str]:
 
 def _places(kind: type[Any]) -> list[tuple[str, int]]:
     codes = (one.__code__ for one in methods_of(kind))
-    return [(one.co_filename, one.co_firstlineno) for one in codes]
+    return [(code.co_filename, code.co_firstlineno) for code in codes]

@@ -141,7 +141,7 @@ def _read(code: CodeType) -> list[str] | None:
     last = max(number or 0 for *_, number in code.co_lines())
     has_its_place = last < first + len(lines)
     head = "lambda" if code.co_name == "<lambda>" else f"def {code.co_name}"
-    return lines if has_its_place and any(head in one for one in lines) else None
+    return lines if has_its_place and any(head in line for line in lines) else None
 
 
 class Listing:
@@ -152,7 +152,7 @@ class Listing:
         self.functions: list[Function] = []
         self._index: dict[Line, int] = {}
         methods = methods_of(kind)
-        latest = {one.__name__: one for one in methods}
+        latest = {method.__name__: method for method in methods}
         self.methods = {name: one.__code__ for name, one in latest.items()}
         self.add(x.__code__ for x in methods if x is latest[x.__name__])
 
@@ -175,7 +175,7 @@ class Listing:
 
     def rows_of(self, lines: Iterable[Line]) -> list[int]:
         """Return the indexes of the rows of those lines that have a source."""
-        return [self._index[one] for one in lines if one in self._index]
+        return [self._index[line] for line in lines if line in self._index]
 
     def excerpt(self, ran: list[int], wanted: Iterable[int] = ()) -> list[int]:
         """Return the rows to show for those that ran, by function in order of entry.
@@ -277,9 +277,9 @@ def _pairs(
 def _by_name(listing: Listing) -> dict[str, Function]:
     """Return the class's methods by ``.name``, and the other functions by title."""
     found = {}
-    for one in listing.functions:
-        is_method = listing.methods.get(one.code.co_name) is one.code
-        found[f".{one.code.co_name}" if is_method else one.title] = one
+    for function in listing.functions:
+        is_method = listing.methods.get(function.code.co_name) is function.code
+        found[f".{function.code.co_name}" if is_method else function.title] = function
     return found
 
 

@@ -41,7 +41,7 @@ class Narrator:
         self.looks = StepLooks(run)
         self.edited_rows: list[int] = []
         self._names: dict[Address | int, str] = {x.id: x.name for x in run.nodes}
-        self._names |= {one.address: one.name for one in run.nodes}
+        self._names |= {node.address: node.name for node in run.nodes}
 
     def side(self, title: str = "") -> dict[str, Any]:
         """Return what all steps share: the source and the picture's nodes."""
@@ -58,8 +58,8 @@ class Narrator:
 
     def source(self) -> dict[str, Any]:
         """Return the rows of the listing, and the titles of its functions."""
-        titles = [one.title for one in self.listing.functions]
-        return {"rows": [list(one) for one in self.listing.rows], "functions": titles}
+        titles = [function.title for function in self.listing.functions]
+        return {"rows": [list(row) for row in self.listing.rows], "functions": titles}
 
     def skip_to(self, steps: Iterable[Step], first: int | None) -> None:
         """Begin again at an index of some steps, or after them all."""
@@ -69,7 +69,7 @@ class Narrator:
     def step(self, step: Step, other: Step | None = None) -> dict[str, Any]:
         """Return the next step; effects are marked if its counterpart lacks them."""
         ran = self.listing.rows_of(step.lines)
-        sends = (one.peer for one in step.effects if one.kind == "send")
+        sends = (effect.peer for effect in step.effects if effect.kind == "send")
         return {
             "at_s": step.at_s,
             "node": self._name(step.node),
@@ -168,10 +168,10 @@ def _shortened(lines: list[list[Any]], step: Step) -> list[list[Any]]:
     """Return at most `MAX_EFFECT_LINES`, those that differ or crash before others."""
     ranked = sorted(lines, key=lambda one: (one[0] != "crash", not one[2]))
     kept = {id(one) for one in ranked[:MAX_EFFECT_LINES]}
-    shown = [one for one in lines if id(one) in kept]
+    shown = [line for line in lines if id(line) in kept]
     if more := len(lines) - len(shown) + step.omitted_effects:
         return [*shown, ["note", f"and {more:,} more", False]]
-    kinds = {one.kind for one in step.effects}
+    kinds = {effect.kind for effect in step.effects}
     lacks = [
         text
         for kind, text in (

@@ -180,9 +180,11 @@ class LineTracer:
         self._on_step = on_step
         self._is_simulated = SimContext in contexts
         methods = methods_of(kind)
-        self._namespaces = {id(one.__globals__): one.__globals__ for one in methods}
-        files = {Path(one.__code__.co_filename) for one in methods}
-        self._folders = {one.parent for one in files if one.is_absolute()}
+        self._namespaces = {
+            id(method.__globals__): method.__globals__ for method in methods
+        }
+        files = {Path(method.__code__.co_filename) for method in methods}
+        self._folders = {file.parent for file in files if file.is_absolute()}
         # By the id of a code object, which is kept so that the id stays its own.
         self._handlers: dict[int, tuple[Handler | None, CodeType]] = {}
         self._hook(NodeTimer.fire, self._on_fire)
@@ -511,12 +513,14 @@ class LineTracer:
             new = attributes_of(instance)
             self._copies[id(instance)] = instance, new
             changes = islice(changes_between(old, new), MAX_EFFECTS)
-            step.effects += [Effect("change", one) for one in changes]
+            step.effects += [Effect("change", change) for change in changes]
             step.node = _address_of(instance) or step.node
             if old != new or step.node not in self._looks:
                 self._read_looks([instance])
         step.looks = self._looks
-        has_acted = any(one.kind not in ("result", "timeout") for one in step.effects)
+        has_acted = any(
+            effect.kind not in ("result", "timeout") for effect in step.effects
+        )
         # Oracles and pictures call methods too, but only such as do nothing.
         is_input = step.cause.kind != "call" or is_async_call
         is_shown = step.node is not None and (has_acted or (is_input and step.lines))
@@ -550,7 +554,7 @@ def _has_loop(code: CodeType) -> bool:
 def _jumps_to_itself(code: CodeType) -> bool:
     """Return whether it has ``while True: pass``, for which Python reports no lines."""
     jumps = (x for x in dis.get_instructions(code) if x.opname == "JUMP_BACKWARD")
-    return any(one.argval == one.offset for one in jumps)
+    return any(jump.argval == jump.offset for jump in jumps)
 
 
 def _receives(code: CodeType) -> bool:

@@ -234,9 +234,9 @@ class IdAxis:
     def __init__(self, where: Mapping[float, Position]) -> None:
         self.ids = sorted(where)
         points = [where[at] for at in self.ids]
-        turns = [angle_in_turns(one) for one in points]
+        turns = [angle_in_turns(point) for point in points]
         stops = [turns[0] + (turn - turns[0]) % 1 for turn in turns]
-        is_round = all(abs(hypot(*one) - 1) < 0.01 for one in points)
+        is_round = all(abs(hypot(*point) - 1) < 0.01 for point in points)
         self.is_ring = is_round and stops == sorted(stops)
         self.is_row = points == sorted(points) and not any(y for _, y in points)
         self._ids = [0.0, *self.ids, 1.0]
@@ -959,5 +959,5 @@ def edge_indices(graph: Overlay, names: list[str]) -> Pairs:
 
     number = {name: i for i, name in enumerate(names)}
     ends = ((number[a], number[b]) for a, b in graph.edges if a != b)
-    pairs = {(min(one), max(one)) for one in ends}
+    pairs = {(min(end), max(end)) for end in ends}
     return np.array(sorted(pairs), np.int64).reshape(-1, 2).T

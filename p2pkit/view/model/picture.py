@@ -532,7 +532,7 @@ def _shapes(graph: Overlay) -> tuple[dict[str, str], tuple[Swatch, ...]]:
     """Return each node's shape, and legend entries for any roles."""
     alive = [data for _, data in graph.nodes.data() if data.get("state") == "alive"]
     # Reserve the dot for alive nodes without a role, if there are any.
-    free = ROLE_SHAPES if all(one.get("role") for one in alive) else ROLE_SHAPES[1:]
+    free = ROLE_SHAPES if all(node.get("role") for node in alive) else ROLE_SHAPES[1:]
     found = {data.get("role", "") for _, data in graph.nodes.data()}
     roles = sorted(found - {"", ATTACKER})
     left = [one for one in free if one != "star" or ATTACKER not in found]
@@ -674,7 +674,7 @@ def _declared_color(scene: Scene, kind: str) -> str:
     styles = scene.legend.edges
     if styles[kind] != "selected":
         return HUES.get(styles[kind], EDGE_COLOR)
-    first = next(one for one in styles if styles[one] == "selected")
+    first = next(style for style in styles if styles[style] == "selected")
     return HUES["blue" if kind == first else "gray"]
 
 
@@ -744,7 +744,7 @@ def _sum_counters(graph: Overlay, name: str, *quantities: str) -> float:
             "scene of its film, instead of its graph"
         )
         raise LocalProtocolError(reason)
-    return float(sum(counted.get(one, 0.0) for one in quantities))
+    return float(sum(counted.get(quantity, 0.0) for quantity in quantities))
 
 
 # The lines of a path: one per hop, colored by role or time.
@@ -958,7 +958,7 @@ def message_colors(kinds: Iterable[str]) -> dict[str, str]:
     colors: dict[str, str] = {}
     # Types that already have a color go first.
     for kind in sorted(kinds, key=lambda kind: kind not in _message_colors):
-        free = [one for one in MESSAGE_COLORS if one not in colors.values()]
+        free = [color for color in MESSAGE_COLORS if color not in colors.values()]
         if free and kind not in _message_colors:
             _message_colors[kind] = free[0]
         known = _message_colors.get(kind)

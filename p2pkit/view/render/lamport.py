@@ -79,7 +79,7 @@ def space_time(
     seen = len(arrows)
     if between is not None:
         first_s, last_s = between
-        arrows = [one for one in arrows if first_s <= one.at_s <= last_s]
+        arrows = [arrow for arrow in arrows if first_s <= arrow.at_s <= last_s]
     omitted = seen - len(arrows) + getattr(what, "let_go", 0)
     return SpaceTime(Chart(arrows, nodes, limit, notes, omitted))
 
@@ -158,8 +158,8 @@ def arrows_of(
     """Return recorded messages or a path's hops as arrows, in time order."""
     flights = getattr(what, "flights", what)
     is_list = isinstance(flights, (list, tuple))
-    if is_list and all(isinstance(one, MessageTransit) for one in flights):
-        found = [_message_arrow(one, codec) for one in flights]
+    if is_list and all(isinstance(flight, MessageTransit) for flight in flights):
+        found = [_message_arrow(flight, codec) for flight in flights]
     elif isinstance(what, Record) and isinstance(what.event, Finished):
         found = _step_arrows(what.event, what.node, named)
     else:
@@ -294,7 +294,7 @@ class Chart:
         chosen = choose_arrows(arrows, nodes, limit, let_go)
         self.arrows, self.lanes, self.caption = chosen
         times = [one for a in self.arrows for one in (a.sent_s, a.heard_s)]
-        ends_s = [one for one in times if one is not None] or [0.0]
+        ends_s = [time for time in times if time is not None] or [0.0]
         self._begin_s = min(ends_s)
         self._span_s = (max(ends_s) - self._begin_s) or 1e-3
         took = [

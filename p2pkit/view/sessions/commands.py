@@ -116,7 +116,9 @@ class Add(Change, frozen=True):
     def apply(self, desk: Controller) -> str:
         text = f"Added {desk.cluster.add()[0].name}."
         partitions = (x for x in desk.run.rules if isinstance(x, faults.Partition))
-        if any(sum(map(len, one.groups)) > 2 for one in partitions):  # not a cut link
+        if any(
+            sum(map(len, partition.groups)) > 2 for partition in partitions
+        ):  # not a cut link
             text += " It is on neither side of the partition, so it connects the two."
         return text
 
@@ -199,7 +201,7 @@ class CatchUp(Command, frozen=True, tag="catch_up"):
 
 def _slides_reply(session: Session, slides: list[DrawnSlide]) -> Reply:
     places = {name: x for name, x in session.frame_store.places.items() if x}
-    told = [guides.slide_message(session.controller.run, one) for one in slides]
+    told = [guides.slide_message(session.controller.run, slide) for slide in slides]
     return {"value": {"slides": told, "places": places, "cost": guides.cost(slides)}}
 
 
@@ -359,7 +361,7 @@ class DeliverNext(Command, frozen=True, tag="step"):
 
     def _deliver(self, desk: Controller, flying: list[dict[str, Any]]) -> str:
         first = flying[0]
-        states = {one.name: one.state for one in desk.cluster}
+        states = {node.name: node.state for node in desk.cluster}
         if states.get(first["target"]) != "alive":  # `step` would skip past it
             spans_s = list(decimal_steps(desk.cluster.now(), first["arrives_s"]))
             for span_s in spans_s or [0]:

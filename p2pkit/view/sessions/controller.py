@@ -86,9 +86,9 @@ class Controller:
         self.first_call = min(self.first_call, count)
         self.start_s = min(self.start_s, at_s)
         kept = [
-            one
-            for one in self.history
-            if one.at_s < at_s or (one.keep is not None and one.keep < count)
+            call
+            for call in self.history
+            if call.at_s < at_s or (call.keep is not None and call.keep < count)
         ]
         self.history = deque(kept, MAX_HISTORY)
         self._last_outcome = None
@@ -101,14 +101,16 @@ class Controller:
             return {}
         link = self.run.link or self.run.carrier.default_link
         outcomes = reversed(list(self.director.outcomes))
-        latest = next((one for one in outcomes if one.name == "workload"), None)
+        latest = next(
+            (outcome for outcome in outcomes if outcome.name == "workload"), None
+        )
         state = {
             "loss": link.loss,
             "latency_s": getattr(link.latency, "delay_s", 0.0),
             "churn": self.churn_control.per_minute,
             "is_working": not self.director.is_paused,
             "ticker": latest and {"text": latest.text, "ok": latest.ok},
-            "history": [one._asdict() for one in list(self.history)],
+            "history": [call._asdict() for call in list(self.history)],
         }
         if self.clock is not None:
             state |= {"is_running": self.clock.is_running, "speed": self.clock.speed}
@@ -239,7 +241,9 @@ class ChurnControl:
 
     def rewind_to(self, count: int) -> None:
         """Restore the setting that applied after `count` calls in the journal."""
-        self._settings = [one for one in self._settings if one.calls <= count]
+        self._settings = [
+            setting for setting in self._settings if setting.calls <= count
+        ]
 
     def _start_churn(self, per_minute: float) -> None:
         nodes = enumerate(self._cluster)

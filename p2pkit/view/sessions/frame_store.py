@@ -135,7 +135,7 @@ class FrameStore:
             self.film.append(frame)
         old = self.film.scene()
         whole = frames[0]
-        names = {one.name for one in whole.nodes}
+        names = {node.name for node in whole.nodes}
         edges = set(whole.linked)
         holding = {(one.at_s, one.text) for one in whole.notes}
         ended = [
@@ -216,5 +216,5 @@ class FrameStore:
 
 
 def _count_fitting(frames: Sequence[Frame]) -> int:
-    totals = accumulate(one.items for one in frames)
+    totals = accumulate(frame.items for frame in frames)
     return sum(total <= MAX_INITIAL_ITEMS for total in totals)

@@ -180,7 +180,7 @@ class GuidedRun:
             "legend": [(self._mark(name), name) for name in self._guide.legend],
             "places": self.places,
             "calls": self.cluster.journal.count,
-            "slides": [slide_message(self.cluster.run, one) for one in self.slides],
+            "slides": [slide_message(self.cluster.run, slide) for slide in self.slides],
         }
 
     def _mark(self, category: str) -> str:
@@ -212,7 +212,7 @@ class GuidedRun:
     def _fullness(self, slide: DrawnSlide) -> tuple[bool, int, int]:
         """Rank slides: before any crash, then by their legend entries and arrows."""
         looks = slide.scene.looks.values()
-        is_normal = all(one.state != "dead" for one in slide.scene.nodes.values())
+        is_normal = all(node.state != "dead" for node in slide.scene.nodes.values())
         used = {color for look in looks for color in look.colors()}
         arrows = sum(len(look.trails) for look in looks)
         return is_normal, len(used & self._guide.legend.keys()), arrows

@@ -86,7 +86,7 @@ def _table(
     title: str, columns: Sequence[str], rows: Iterable[Sequence[Any]]
 ) -> Section:
     cells = ([f"{x:,}" if isinstance(x, int) else x for x in row] for row in rows)
-    plain = [{"cells": one, "nodes": []} for one in cells]
+    plain = [{"cells": cell, "nodes": []} for cell in cells]
     return {"title": title, "columns": list(columns), "rows": plain}
 
 

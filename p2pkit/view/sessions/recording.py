@@ -66,7 +66,7 @@ def _node_tables(session: Session) -> dict[str, Any]:
         return {}
     if desk.run.watching.is_closed:
         return {}
-    nodes = {one.name: desk.director.tables(one.name) for one in desk.cluster}
+    nodes = {node.name: desk.director.tables(node.name) for node in desk.cluster}
     return {"tables": {"at_s": desk.cluster.now(), "nodes": nodes}}
 
 

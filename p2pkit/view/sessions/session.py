@@ -487,7 +487,7 @@ class Session:
         flights = panels.messages_in_flight(desk)
         self._flights_key = moment
         with self._lock:
-            self.frame_store.add_colors(one["label"] for one in flights)
+            self.frame_store.add_colors(flight["label"] for flight in flights)
             return {"flights": flights, "message_colors": self.frame_store.colors}
 
     def _show_outcomes(self) -> None:

@@ -321,7 +321,11 @@ def survives_loss(subject: Subject, case: Case) -> Verdict:
     protocol = subject.protocol("Pinger", wire.SPEC)
     run = play_whole(protocol, _all_ping(case, case.seed, case["loss"]))
     kinds = (wire.Answered, wire.GaveUp)
-    detail = [(one.node, one.event) for one in run.records if type(one.event) in kinds]
+    detail = [
+        (record.node, record.event)
+        for record in run.records
+        if type(record.event) in kinds
+    ]
     ended = [(node, getattr(event, "number", None)) for node, event in detail]
     begun = [(run.scenario.name(act.node), act.args[1]) for act in run.scenario.acts]
     ends = [ended.count(one) for one in begun]

@@ -376,7 +376,7 @@ SHORT_CHAINS = 20
 def _locator(subject: Subject, top: int) -> tuple[list[int], bool]:
     """Return the student's block locator for a height, and whether it is valid."""
     heights = subject.call("sketch", top)
-    if not isinstance(heights, list) or {type(one) for one in heights} != {int}:
+    if not isinstance(heights, list) or {type(height) for height in heights} != {int}:
         reason = f"sketch({top}) must return a list of heights, not {brief(heights)}"
         raise LabError(reason)
     # The worst fork undoes the block at `upper`: all above `lower` is sent then.

@@ -150,7 +150,9 @@ class Ledger(LabProtocol):
             self.tip = new
             self.ctx.emit(Moved(new, len(undone)))
             self._announce_tip()
-        for child in [one for one in self._orphans.values() if one.parent == new]:
+        for child in [
+            orphan for orphan in self._orphans.values() if orphan.parent == new
+        ]:
             self._add_block(self._orphans.pop(child.id))
 
     def _on_round(self) -> None:

@@ -58,7 +58,7 @@ def dissects(subject: Subject, case: Case) -> Verdict:
         agent = rng.randbytes(count).hex().encode()
         peers = tuple((f"192.0.2.{n}", rng.randrange(65_536)) for n in range(count))
         messages = Query(txid, count, rng.randbytes(8), agent), Peers(txid, peers)
-        findings += [_rewritten(subject, one, count) for one in messages]
+        findings += [_rewritten(subject, message, count) for message in messages]
     return _all_of(case, *findings)
 
 

@@ -43,8 +43,8 @@ def scenario_of(plan: Any, family: str, seed: int, most: int = MAX_STEPS) -> Sce
         reason = f"a plan is a list of at most {most} steps, not {plan!r:.80}"
         raise LabError(reason)
     steps = [_parse(*x, PROTOCOLS[family].spec.verbs) for x in enumerate(plan, 1)]
-    acts = tuple(one for one in steps if isinstance(one, Act))
-    cuts = tuple(one for one in steps if isinstance(one, Cut))
+    acts = tuple(step for step in steps if isinstance(step, Act))
+    cuts = tuple(step for step in steps if isinstance(step, Cut))
     ends_s = max([0.0, *(x.at_s for x in acts), *(x.until_s for x in cuts)]) + SETTLE_S
     return CALM.but(seed=seed, acts=acts, cuts=cuts, lasts_s=ends_s)
 

@@ -44,7 +44,7 @@ def _rule(claim: str, test: Callable[..., object], *args: Any) -> Finding:
 def _conform(bed: Testbed, *words: str) -> list[Finding]:
     """Judge the node by the rule of `conform` whose claim first has each phrase."""
     rules = (next(one for one in KRPC if word in one.claim) for word in words)
-    return [_rule(one.claim, one.ask, bed.client()) for one in rules]
+    return [_rule(rule.claim, rule.ask, bed.client()) for rule in rules]
 
 
 def _differs(found: Iterable[str] | None, nodes: Iterable[Any]) -> str:
@@ -332,7 +332,7 @@ def survives_loss(subject: Subject, case: Case) -> Verdict:
     found = bed.count_found(published)
     dead = {*map(where, crashed)}
     results = bed.commands(f"find_node {one.me.id:040x}" for one in crashed[:10])
-    live = sum(dead.isdisjoint(one) for one in results if one)
+    live = sum(dead.isdisjoint(result) for result in results if result)
     findings = [
         _most(FINDS, found, 20, 0.8, "if 6.2 passes: what follows a timeout?"),
         _most("`find_node` gives only live nodes", live, 10, 0.8, "did each respond?"),
@@ -512,8 +512,8 @@ def own_run(subject: Subject, case: Case) -> Run:
     key = [*published][-1]
     run.roles[bed.node.name] = "your node"
     run.label(bed.node.name, "runs the lookups", "orange")
-    for one in bed.peers:
-        run.label(one.name, "other nodes", "gray")
+    for peer in bed.peers:
+        run.label(peer.name, "other nodes", "gray")
     for sent in bed.sent():
         if key_of(sent.message) == key and sent.peer in run.names:
             run.label(sent.peer, "queried in the last lookup", "blue", sent.at_s)

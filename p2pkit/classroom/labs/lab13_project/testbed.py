@@ -202,7 +202,9 @@ class Testbed:
             port = self.rng.randrange(1024, 65536)
             operations.append(peer.protocol.announce(key, port))
             published[key] = format_address((peer.me.address[0], port))
-        self.wait(COMMAND_TIMEOUT_S, lambda: all(one.done for one in operations))
+        self.wait(
+            COMMAND_TIMEOUT_S, lambda: all(operation.done for operation in operations)
+        )
         self.sim.tap = self.journal
         return published
 

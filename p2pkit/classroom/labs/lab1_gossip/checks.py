@@ -103,7 +103,7 @@ def forwards_new_rumor(subject: Subject, case: Case) -> Verdict:
         different,
         ask(
             "the text stays as it was, and hops grow by one",
-            bool(tells) and all(one.message == Tell(RUMOR, 5) for one in tells),
+            bool(tells) and all(tell.message == Tell(RUMOR, 5) for tell in tells),
             "Tell(body, hops=5) for what came with hops=4",
             listing,
             "a copy has traveled one hop more than its original" if tells else "",
@@ -356,14 +356,14 @@ def _check_few_peers(push: type, case: Case) -> Finding:
 
 
 def _recipients_overlay(node: OneNode, tells: list[Said]) -> Overlay:
-    recipients = {one.to for one in tells}
+    recipients = {tell.to for tell in tells}
     nodes = {"your node": "your node"} | {
-        node.name_of(one): "sent to" if one in recipients else "not sent to"
-        for one in node.neighbors
+        node.name_of(neighbor): "sent to" if neighbor in recipients else "not sent to"
+        for neighbor in node.neighbors
     }
-    links = tuple(("your node", node.name_of(one.to)) for one in tells)
+    links = tuple(("your node", node.name_of(tell.to)) for tell in tells)
     title = "The recipients among your node's neighbors; the rumor came from neighbor 0"
-    return Overlay(title, nodes, tuple(one for one in links if one[1] in nodes))
+    return Overlay(title, nodes, tuple(link for link in links if link[1] in nodes))
 
 
 # Checks 2.1 to 2.4: rumor mongering.

@@ -428,7 +428,7 @@ def _topologies(case: Case) -> dict[str, Links]:
 
 def _recipients_overlay(node: OneNode, sent: list[Said]) -> Overlay:
     asked = {node.name_of(one.to) for one in sent}
-    names = [node.name_of(one) for one in node.neighbors]
+    names = [node.name_of(neighbor) for neighbor in node.neighbors]
     groups = {name: "asked" if name in asked else "not asked" for name in names}
     links = tuple(("your node", name) for name in names if name in asked)
     title = "Where your node forwarded the query from neighbor 1"
@@ -499,8 +499,8 @@ def ring_message_cost(subject: Subject, case: Case) -> Verdict:
     runs = case["runs"]
     searches = [_search(ring, case, seed) for seed in seeds_of(case.seed, runs)]
     found = sum(map(_found, searches))
-    spent = sum(one.run.journal.count("sent", Query) for one in searches)
-    costs = [_ring_costs(case, one) for one in searches]
+    spent = sum(search.run.journal.count("sent", Query) for search in searches)
+    costs = [_ring_costs(case, search) for search in searches]
     ideal, flood = map(sum, zip(*costs, strict=True))
     findings = (
         ask(
@@ -826,7 +826,7 @@ def walker_message_cost(subject: Subject, case: Case) -> Verdict:
     found = sum(map(_found, searches))
     ideal = 0.0
     hits = 0.0
-    spent = sum(one.run.journal.count("sent", Walk) for one in searches)
+    spent = sum(search.run.journal.count("sent", Walk) for search in searches)
     for run, asker, holders in searches:
         model = _ideal_searches(case, run.scenario.seed, asker)
         ideal += fmean(sum(_steps_to(holders, x) for x in paths) for paths in model)

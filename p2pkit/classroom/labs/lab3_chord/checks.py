@@ -1045,7 +1045,9 @@ def survives_crashes(subject: Subject, case: Case) -> Verdict:
         _check_successor_list(lasting, case),
         apart(EVICTION_CLAIM, lambda: _check_timeout(lasting, case)),
     )
-    if not all(one.holds for one in rules):  # whole rings would only obscure the cause
+    if not all(
+        rule.holds for rule in rules
+    ):  # whole rings would only obscure the cause
         return Verdict(essential(rules, 0, 1), case.seed)
     crash = partial(run_crashes, lasting, case)
     probability = case.given.get("odds", 0.7)

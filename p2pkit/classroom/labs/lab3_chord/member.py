@@ -203,7 +203,7 @@ class ChordProtocol(LabProtocol):
         return {
             "successor": self.successor.id,
             "predecessor": None if before is None else before.id,
-            "successors": [one.id for one in self.successors],
+            "successors": [successor.id for successor in self.successors],
             "fingers": {number: one.id for number, one in self.fingers.items()},
         }
 

@@ -265,7 +265,7 @@ def _check_lost_ping(subject: Subject, case: Case) -> Finding:
         harness.node,
         ask(
             "a ping that times out is retransmitted, once",
-            [one.to for one in later] == [one.to for one in pings] or not pings,
+            [one.to for one in later] == [ping.to for ping in pings] or not pings,
             "one more Ping to the same contact",
             listed(later, harness.node),
             "one lost packet must not evict a live contact: ask again after a timeout",
@@ -418,7 +418,7 @@ def _reply_ids(sent: list[Said]) -> list[int]:
     """Return the ids in a `Nodes` reply, or none unless it is the only message."""
     if len(sent) != 1 or not isinstance(sent[0].message, Nodes):
         return []
-    return [one.id for one in sent[0].message.contacts]
+    return [contact.id for contact in sent[0].message.contacts]
 
 
 # Checks 3.1 and 4.1: one node's lookups and values, among simulated peers.
@@ -447,7 +447,7 @@ class FakeOverlay:
             self.target = self.harness.id ^ distance
         buckets = [31, 31, 30, 30, 29] * (POPULATION // 5)
         self.peers = [self.harness.new_contact(bucket) for bucket in buckets]
-        self.by_address = {one.address: one for one in self.peers}
+        self.by_address = {peer.address: peer for peer in self.peers}
         self.closest = sorted(self.peers, key=lambda one: one.id ^ self.target)
         self.silent = {one.id for one in self.closest[:silent]}
         # The node starts with the farthest contacts, so its lookup must iterate.
@@ -500,7 +500,9 @@ class FakeOverlay:
 
     def ended(self) -> list[Ended]:
         """Return the lookups that have ended, as the node reports them."""
-        return [one for one in self.harness.node.ctx.events if isinstance(one, Ended)]
+        return [
+            event for event in self.harness.node.ctx.events if isinstance(event, Ended)
+        ]
 
     def _known_by(self, one: Contact) -> tuple[Contact, ...]:
         """Return the contacts that a simulated peer replies with.
@@ -516,7 +518,7 @@ class FakeOverlay:
 
     def _record(self, sent: list[Said]) -> list[Said]:
         questions = [one for one in sent if isinstance(one.message, REQUEST_TYPES)]
-        self.asked += [self._id(one) for one in questions]
+        self.asked += [self._id(question) for question in questions]
         self.in_flight += len(questions)
         self.max_in_flight = max(self.max_in_flight, self.in_flight)
         return sent
@@ -766,8 +768,8 @@ def _check_put(world: FakeOverlay, claim: str) -> Finding:
 def _check_find_value(kademlia: type[Any], case: Case) -> list[Finding]:
     harness = Harness(kademlia, case)
     peers = [harness.new_contact(bucket) for bucket in (31, 30, 29)]
-    for one in peers:
-        harness.ping_from(one)
+    for peer in peers:
+        harness.ping_from(peer)
     asker = peers[0]
     key = 77
     harness.node._begin_case()
@@ -944,19 +946,19 @@ def max_in_flight(run: Run) -> int:
     answer_s = run.scenario.config.answer_s  # type: ignore[attr-defined]
     waiting: dict[tuple[str, int], tuple[tuple[str, int], float]] = {}
     most = 0
-    for one in run.journal.entries:
-        if one.way == "sent" and isinstance(one.message, FindNode):
-            walk = one.node, one.message.target
+    for entry in run.journal.entries:
+        if entry.way == "sent" and isinstance(entry.message, FindNode):
+            walk = entry.node, entry.message.target
             if walk in wanted:
-                waiting[one.node, one.message.tag] = walk, one.at_s
+                waiting[entry.node, entry.message.tag] = walk, entry.at_s
                 open_now = [
                     at_s
                     for each, at_s in waiting.values()
-                    if each == walk and one.at_s - at_s < answer_s
+                    if each == walk and entry.at_s - at_s < answer_s
                 ]
                 most = max(most, len(open_now))
-        elif one.way == "heard" and isinstance(one.message, Nodes):
-            waiting.pop((one.node, one.message.tag), None)
+        elif entry.way == "heard" and isinstance(entry.message, Nodes):
+            waiting.pop((entry.node, entry.message.tag), None)
     return most
 
 

@@ -388,7 +388,7 @@ class _LookupDriver:
                 return
             case Nodes():
                 me = self.node.me.id
-                others = [one for one in answer.contacts if one.id != me]
+                others = [contact for contact in answer.contacts if contact.id != me]
                 self.walk.on_reply(peer, others)
             case _:
                 self.walk.on_silence(peer)

@@ -79,7 +79,9 @@ class Harness:
     def down(self) -> list[Address]:
         """The peers that the member has declared dead, in order."""
         events = self.node.ctx.events
-        down: list[Any] = [one.about for one in events if isinstance(one, wire.Down)]
+        down: list[Any] = [
+            event.about for event in events if isinstance(event, wire.Down)
+        ]
         for one in down:
             if not isinstance(one, tuple):
                 reason = f"declare() takes the address of a member, not {one!r}"
@@ -369,7 +371,7 @@ def relays_probes(subject: Subject, case: Case) -> Verdict:
     first = without_updates(node.hear(asker, wire.PingReq(7, target)))
     second = without_updates(node.hear(other, wire.PingReq(7, target)))
     pings = [one for one in first + second if isinstance(one.message, wire.Ping)]
-    tags = [one.message.tag for one in pings]
+    tags = [ping.message.tag for ping in pings]
     replies = [without_updates(node.hear(target, wire.Ack(tag))) for tag in tags]
     again = [without_updates(node.hear(target, wire.Ack(tag))) for tag in tags]
     findings = (
@@ -385,7 +387,7 @@ def relays_probes(subject: Subject, case: Case) -> Verdict:
             "for a PingReq the target is pinged, with a tag of its own",
             len(first) == len(second) == 1
             and len(pings) == 2
-            and {one.to for one in pings} == {target}
+            and {ping.to for ping in pings} == {target}
             and len(set(tags)) == 2,
             "one Ping to the target for each, with two different tags",
             listed(first + second, node),
@@ -396,7 +398,7 @@ def relays_probes(subject: Subject, case: Case) -> Verdict:
             [[(one.to, one.message) for one in each] for each in replies]
             == [[(asker, wire.Ack(7))], [(other, wire.Ack(7))]],
             "Ack(7) to each asker",
-            "; ".join(listed(one, node) for one in replies),
+            "; ".join(listed(reply, node) for reply in replies),
             "the requester knows only its own tag, not that of your ping",
             2.0,
         ),
@@ -748,7 +750,7 @@ def detection_time(subject: Subject, case: Case) -> Verdict:
             pings = (
                 x.at_s for x in run.journal.of("sent", wire.Ping) if x.peer == name
             )
-            ping_s = next((one for one in pings if one > at_s), None)
+            ping_s = next((ping for ping in pings if ping > at_s), None)
             down_s = min((x for x in _down_times(run, fate) if x > at_s), default=None)
             if ping_s is None or down_s is None:
                 unseen += 1

@@ -173,7 +173,7 @@ def layer_bytes_add_up(subject: Subject, case: Case) -> Verdict:
         "the lines add up to every byte of the capture, and the residue is 0",
         sum(numbers) == total
         and len(numbers) == len(ledger) >= len(LAYERS)
-        and sum(one.holds for one in lines) >= MIN_CORRECT_LINES,
+        and sum(line.holds for line in lines) >= MIN_CORRECT_LINES,
         f"{total:,} bytes",
         f"{sum(numbers):,} bytes",
         "each byte belongs to one line: is padding, or an empty segment, left out?",
@@ -226,9 +226,9 @@ def _check_prediction(
 ) -> Finding:
     headers = 20 + TCP_BYTES
     packets = [[mtu] * full + [headers + rest] * bool(rest) for full, rest in shapes]
-    few = [sum(one) - headers * len(one) for one in packets]
+    few = [sum(packet) - headers * len(packet) for packet in packets]
     found = [subject.call("on_the_wire", size, mtu) for size in few]
-    truth = [sum(one) + ETHERNET_BYTES * len(one) for one in packets]
+    truth = [sum(packet) + ETHERNET_BYTES * len(packet) for packet in packets]
     right = [
         not isinstance(a, bool) and a == b for a, b in zip(found, truth, strict=True)
     ]
@@ -332,8 +332,8 @@ def decodes_bencode(subject: Subject, case: Case) -> Verdict:
 )  # fmt: skip
 def classifies_datagrams(subject: Subject, case: Case) -> Verdict:
     payloads = dht_payloads(case["dht_nodes"], case.seed)
-    truth = [_datagram_kind(one) for one in payloads]
-    found = [subject.call("kind", one) for one in payloads]
+    truth = [_datagram_kind(payload) for payload in payloads]
+    found = [subject.call("kind", payload) for payload in payloads]
     findings = [_kind_finding(name, found, truth) for name in sorted({*truth} - {""})]
     findings.append(apart("contents do not deceive it", lambda: _check_decoys(subject)))
     return Verdict(essential(findings, -1), case.seed)
@@ -346,8 +346,8 @@ def classifies_datagrams(subject: Subject, case: Case) -> Verdict:
 def rejects_malformed(subject: Subject, case: Case) -> Verdict:
     rng = seeded(case.seed, "broken")
     payloads = rng.sample(dht_payloads(case["dht_nodes"], case.seed), 12)
-    cut = [one[: rng.randint(0, len(one) - 1)] for one in payloads]
-    longer = [one + rng.choice((b"e", b"0:", b"x")) for one in payloads]
+    cut = [payload[: rng.randint(0, len(payload) - 1)] for payload in payloads]
+    longer = [payload + rng.choice((b"e", b"0:", b"x")) for payload in payloads]
     strange = [b"x", b"i12", b"iee", b"i1x2e", b"5:abc", b"-1:a", b"l", b"d1:a"]
     strange += [b"d1:ae", b"+1:a", b"dlei1ee"]
     mistyped = [b"d1:qi1e1:y1:qe", b"d1:ylee"]  # bencoded, but not DHT messages
@@ -540,7 +540,7 @@ def _check_split(
     return ask(
         claim,
         found == messages,
-        f"lengths {[len(one) for one in messages]}",
+        f"lengths {[len(message) for message in messages]}",
         f"lengths {lengths}" if isinstance(found, list) else repr(found)[:60],
         "four bytes of length, then so many bytes; stop at an incomplete message",
     )
@@ -892,7 +892,7 @@ def cumulative_kb(run: Run) -> tuple[tuple[float, float], ...]:
 
 
 def _newest_values(run: Run) -> dict[int, tuple[float, bytes]]:
-    return {one.node: (one.at_s, one.args[1]) for one in run.scenario.acts}
+    return {act.node: (act.at_s, act.args[1]) for act in run.scenario.acts}
 
 
 def _is_complete(run: Run) -> bool:

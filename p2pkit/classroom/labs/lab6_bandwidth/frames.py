@@ -98,7 +98,7 @@ def stream_messages(rng: Rng) -> list[bytes]:
 
 def length_prefixed(messages: list[bytes]) -> bytes:
     """Return the messages as a stream, each with a four-byte length prefix."""
-    return b"".join(len(one).to_bytes(4, "big") + one for one in messages)
+    return b"".join(len(message).to_bytes(4, "big") + message for message in messages)
 
 
 def stream_frames(

@@ -174,7 +174,7 @@ def run_grind(subject: Subject, key: int, tries: int, slots: int) -> list[int]:
     Raises `LabError` if the result is not a list of integers.
     """
     names = subject.call("grind", key, tries, slots)
-    if not isinstance(names, list) or not all(type(one) is int for one in names):
+    if not isinstance(names, list) or not all(type(name) is int for name in names):
         reason = "grind returns a list of numbers of key pairs"
         raise LabError(reason)
     return names
@@ -439,8 +439,8 @@ def _new_liar(
     ]
     own = seeded(case.seed, "own").getrandbits(ID_BITS)
     node = OneNode(protocol, config_of(case), 0, case.seed, node_id=own)
-    ids = [one.id for one in fellows]
-    where = [one.address for one in fellows]
+    ids = [fellow.id for fellow in fellows]
+    where = [fellow.address for fellow in fellows]
     node.ask("aim", key_of(VALUE), ids, *where)
     met = [contact_at((net, 5)) for net in nets[case["slots"] :]]
     for one in met:
@@ -658,7 +658,7 @@ def keeps_live_contacts(subject: Subject, case: Case) -> Verdict:
 def _check_live_oldest(subject: Subject, case: Case) -> Finding:
     node, old, new = _full_bucket(subject, case)
     pings = _pings(node.hear(new[0].address, Ping(1, new[0].id)))
-    to_oldest = [one.to for one in pings] == [old[0].address]
+    to_oldest = [ping.to for ping in pings] == [old[0].address]
     _answer(node, old, pings)
     node.wait(STALE_S)
     table = contacts_of(node, [*old, new[0]], old)
@@ -747,7 +747,9 @@ def _full_bucket(
     node = OneNode(steady, config, 0, case.seed, node_id=own)
     nets = seeded(case.seed, "bucket").sample(range(1, 256), 255)
     contacts = [contact_at((net, 7)) for net in nets]
-    far = [one for one in contacts if (one.id ^ own) >> 31]  # all in the last bucket
+    far = [
+        contact for contact in contacts if (contact.id ^ own) >> 31
+    ]  # all in the last bucket
     old, new = far[: config.k], far[config.k : config.k + NEWCOMERS]
     for one in old:
         node.hear(one.address, Ping(0, one.id))
@@ -762,10 +764,10 @@ def _pings(sent: list[Said]) -> list[Said]:
 
 
 def _answer(node: OneNode, peers: list[Contact], pings: list[Said]) -> None:
-    ids = {one.address: one.id for one in peers}
-    for one in pings:
-        if one.to in ids:
-            node.hear(one.to, Pong(one.message.tid, ids[one.to]))
+    ids = {peer.address: peer.id for peer in peers}
+    for ping in pings:
+        if ping.to in ids:
+            node.hear(ping.to, Pong(ping.message.tid, ids[ping.to]))
 
 
 # Checks 5.1 to 5.3: disjoint paths, and the total cost of the defenses.
@@ -791,8 +793,8 @@ def tries_disjoint_paths(subject: Subject, case: Case) -> Verdict:
     rng = seeded(case.seed, "ways")
     node = OneNode(guarded, config, 0, case.seed, node_id=own)
     peers = {one.address: one for one in _table_contacts(own, config.k, rng)}
-    for one in peers.values():
-        node.hear(one.address, Ping(0, one.id))
+    for peer in peers.values():
+        node.hear(peer.address, Ping(0, peer.id))
     node.take()
     node._peer_ids = {address: one.id for address, one in peers.items()}
     node._begin_case()
@@ -928,13 +930,13 @@ def _answer_finds(
     sent = node.take()
     while sent and len(asked) < MAX_REQUESTS:
         finds = [one for one in sent if isinstance(one.message, Find)]
-        asked += [one.to for one in finds]
+        asked += [find.to for find in finds]
         sent = [
             reply
-            for one in finds
-            if one.to in peers
+            for find in finds
+            if find.to in peers
             for reply in node.hear(
-                one.to, Found(one.message.tid, peers[one.to].id, named)
+                find.to, Found(find.message.tid, peers[find.to].id, named)
             )
         ]
     return asked, not sent
@@ -966,7 +968,7 @@ def breaks_gated(subject: Subject, case: Case) -> Verdict:
                 town, [*map(_net_and_host, hosts)], [*map(id_at, hosts)]
             )
             attacks.append(attack_defense(subject, case, town, seed, defense))
-    faults = [one for one in picks if one]
+    faults = [pick for pick in picks if pick]
     findings = (
         ask(
             "the best addresses are rented, one in each /24",
@@ -1155,11 +1157,13 @@ def _socket_scenario(case: Case) -> tuple[Scenario, bytes]:
     publisher, *readers = rng.sample(range(SOCKET_NODES), 4)
     acts = target_calls(town, 0.0)
     values = town.value, OTHER_VALUE
-    acts += [Act(PUBLISH_AT_S, publisher, "publish", (one,)) for one in values]
+    acts += [Act(PUBLISH_AT_S, publisher, "publish", (value,)) for value in values]
     for reader in readers:
-        acts += [Act(READ_AT_S, reader, "read", (key_of(one),)) for one in values]
+        acts += [Act(READ_AT_S, reader, "read", (key_of(value),)) for value in values]
     starts_s = {one: 0.05 * one for one in range(SOCKET_NODES)}
-    starts_s |= {one: 0.6 + 0.05 * (one - SOCKET_NODES) for one in town.intruders}
+    starts_s |= {
+        intruder: 0.6 + 0.05 * (intruder - SOCKET_NODES) for intruder in town.intruders
+    }
     others = dict.fromkeys(range(SOCKET_NODES), trusted(Keeper))
     scenario = Scenario(
         nodes=len(town.ids),

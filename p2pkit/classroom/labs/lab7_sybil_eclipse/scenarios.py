@@ -263,9 +263,12 @@ def read_scenario(
 
 def target_calls(town: Town, at_s: float) -> list[Act]:
     """Return the calls that give each Sybil the target and its fellow Sybils."""
-    ids = [town.ids[one] for one in town.intruders]
-    where = tuple(NodeAt(one) for one in town.intruders)
-    return [Act(at_s, one, "aim", (town.key, ids, *where)) for one in town.intruders]
+    ids = [town.ids[intruder] for intruder in town.intruders]
+    where = tuple(NodeAt(intruder) for intruder in town.intruders)
+    return [
+        Act(at_s, intruder, "aim", (town.key, ids, *where))
+        for intruder in town.intruders
+    ]
 
 
 def readers_of(run: Run, key: int) -> list[str]:
@@ -275,7 +278,7 @@ def readers_of(run: Run, key: int) -> list[str]:
         act for act in run.scenario.acts if (act.verb, act.args) == ("read", (key,))
     )
     readers = dict.fromkeys(run.names[act.node] for act in reads)
-    return [one for one in readers if one not in holders]
+    return [reader for reader in readers if reader not in holders]
 
 
 def read_successes(run: Run, value: bytes) -> list[bool]:
@@ -290,7 +293,7 @@ def read_successes(run: Run, value: bytes) -> list[bool]:
 
 def messages_sent_by(run: Run, nodes: Iterable[int]) -> int:
     """Return the number of messages that the given nodes sent."""
-    names = {run.names[one] for one in nodes}
+    names = {run.names[node] for node in nodes}
     return sum(one.node in names for one in run.journal.of("sent"))
 
 

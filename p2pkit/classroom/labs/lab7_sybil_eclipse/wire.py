@@ -253,11 +253,11 @@ class Walk:
         return self._closest(self.responded)
 
     def _add(self, contacts: Sequence[Contact]) -> None:
-        for one in contacts:
+        for contact in contacts:
             # Skip peers queried on another path, or that timed out on this one.
-            is_new = one.id not in self.known and one.id not in self.asked
-            if is_new and one.id != self.node.ctx.me.id and self.node.fits(one):
-                self.known[one.id] = one
+            is_new = contact.id not in self.known and contact.id not in self.asked
+            if is_new and contact.id != self.node.ctx.me.id and self.node.fits(contact):
+                self.known[contact.id] = contact
 
     def _closest(self, among: dict[int, Contact]) -> list[Contact]:
         near = sorted(among.values(), key=lambda one: one.id ^ self.key)

@@ -19,7 +19,8 @@ def completion_s(subject: Subject) -> float:
     protocol = subject.protocol("Challenger", SPEC)
     scenarios = (swarm(Case(SWARM, seed), seed) for seed in SEEDS)
     return fmean(
-        _last_piece_s(play_whole(protocol, one, is_complete)) for one in scenarios
+        _last_piece_s(play_whole(protocol, scenario, is_complete))
+        for scenario in scenarios
     )
 
 

@@ -636,11 +636,11 @@ def _answers(subject: Subject, case: Case) -> Verdict:
         reason = "these questions are about a run that solves all units: fix Planner"
         raise LabError(reason)
     results = [one for _, one in _results(run)]
-    claims = [one.claim for one in results]
-    inflated = sum(one for one in claims if one > FAIR_CLAIM)
+    claims = [result.claim for result in results]
+    inflated = sum(claim for claim in claims if claim > FAIR_CLAIM)
     truths = {
         "answer_1": (run.journal.count("sent", Task), 0.0),
-        "answer_2": (sum(one.value != one.unit**2 for one in results), 0.0),
+        "answer_2": (sum(result.value != result.unit**2 for result in results), 0.0),
         "answer_3": (inflated / sum(claims), HALF_PERCENT),
     }
     return together(subject, case, truths)

@@ -265,7 +265,9 @@ def _load_all_layers() -> bool:
     skipped for p2pkit's own captures and for traffic on unclaimed ports.
     """
     modules = ("scapy.layers.all", "scapy.contrib.mpls")
-    return bool([import_module(one) for one in modules if one not in sys.modules])
+    return bool(
+        [import_module(module) for module in modules if module not in sys.modules]
+    )
 
 
 def _first_layer(link: int, data: bytes) -> Packet:
@@ -332,8 +334,8 @@ def _on_stream(packets: Packets, index: int) -> bool:
     messages = packets.said
     ends = packets.reading.endpoints
     if messages not in _STREAM_ENDS:
-        streams = (one for one in messages.streams if one.messages)
-        _STREAM_ENDS[messages] = {frozenset(one.ends) for one in streams}
+        streams = (stream for stream in messages.streams if stream.messages)
+        _STREAM_ENDS[messages] = {frozenset(stream.ends) for stream in streams}
     pair = frozenset((int(ends.source[index]), int(ends.destination[index])))
     return pair in _STREAM_ENDS[messages]
 

@@ -266,7 +266,9 @@ class Lengths(FieldListField):
     """The length of each message in a compound; computed if not given."""
 
     def addfield(self, pkt: Any, s: bytes, val: Any) -> bytes:
-        return super().addfield(pkt, s, val or [len(one) for one in pkt.Messages])
+        return super().addfield(
+            pkt, s, val or [len(message) for message in pkt.Messages]
+        )
 
 
 class MemberlistCompound(LastLayer, Packet):
@@ -281,7 +283,7 @@ class MemberlistCompound(LastLayer, Packet):
     ]
 
     def mysummary(self) -> str:
-        inside = [one.mysummary() for one in self.Messages]
+        inside = [message.mysummary() for message in self.Messages]
         return f"memberlist compound of {len(inside)}: " + ", ".join(map(str, inside))
 
 

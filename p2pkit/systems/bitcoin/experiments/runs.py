@@ -52,7 +52,7 @@ class Regtest:
 
     def link(self, node: Bitcoin, *peers: Bitcoin) -> None:
         """Connect a node to `peers`."""
-        node.bootstrap([one.ctx.me.address for one in peers])
+        node.bootstrap([peer.ctx.me.address for peer in peers])
 
     def overlay(self, count: int, links: Iterable[tuple[int, int]]) -> list[Bitcoin]:
         """Add nodes with these links, and return them after all handshakes."""
@@ -80,7 +80,7 @@ class Regtest:
 def share_of(miner: Bitcoin, judge: Bitcoin) -> float:
     """Return the fraction of blocks in `judge`'s best chain that pay `miner`."""
     blocks = [judge.chain.blocks[one.hash] for one in judge.chain.best[1:]]
-    locks = [one.transactions[0].outputs[0].lock for one in blocks]
+    locks = [block.transactions[0].outputs[0].lock for block in blocks]
     return locks.count(miner.wallet.lock) / max(len(locks), 1)
 
 
@@ -125,7 +125,7 @@ def fork_rate(
         one.mine_every(miners)
     net.advance(blocks)
     events = [x.event for x in net.trace if isinstance(x.event, BlockAccepted)]
-    mined = Counter(one.height for one in events if one.sender is None)
+    mined = Counter(event.height for event in events if event.sender is None)
     return sum(count > 1 for count in mined.values()) / max(len(mined), 1)
 
 

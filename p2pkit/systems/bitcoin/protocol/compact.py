@@ -91,7 +91,9 @@ class CompactRelay:
 
     def _from_mempool(self, peer: Peer, message: m.CompactBlock) -> TxSlots:
         name = short_ids(message.header, message.nonce, peer)
-        known = {name(one.tx): one.tx for one in self.node.mempool.entries.values()}
+        known = {
+            name(entry.tx): entry.tx for entry in self.node.mempool.entries.values()
+        }
         slots = [known.get(one) for one in message.short_ids]
         given = message.prefilled
         where = decode_indices((gap for gap, _ in given), len(slots) + len(given))

@@ -53,13 +53,13 @@ def _fund_wallets(stage: Stage) -> Script:
     for miner in stage.alive[:MINERS]:
         yield miner.mine(2)
         yield from await_agreement(stage, "the best chain", lambda one: one.tip())
-    for one in stage.alive[MINERS:][:MAX_FUNDED]:
-        yield from pay(stage[0], one, 2.0)
+    for node in stage.alive[MINERS:][:MAX_FUNDED]:
+        yield from pay(stage[0], node, 2.0)
     yield stage[0].mine()
 
 
 def _pay_or_mine(stage: Stage) -> Script:
-    miner = stage.pick(one for one in stage.alive if one.index < MINERS)
+    miner = stage.pick(node for node in stage.alive if node.index < MINERS)
     if stage.number % BLOCK_ROUNDS == BLOCK_ROUNDS - 1:
         return (yield from mine(miner))
     return (yield from pay(miner, coins=stage.rng.randrange(1, 20) / 100))

@@ -54,7 +54,7 @@ class Mempool:
         require(tx.weight <= MAX_TX_WEIGHT, "tx-size")
         require(is_final(tx, height, chain.tip.median_time), "non-final")
         outpoints = [one.spends for one in tx.inputs]
-        coins = [coin for one in outpoints if (coin := self.coin(one))]
+        coins = [coin for outpoint in outpoints if (coin := self.coin(outpoint))]
         require(len(coins) == len(outpoints), "missing-inputs")
         fee = chain.coins.fee(tx, coins, height)
         are_known = all(is_standard(coin.output.lock) for coin in coins)

@@ -68,7 +68,7 @@ class Relay:
             return
         tip = blocks[-1].header.hash
         are_few = len(blocks) <= MAX_ANNOUNCED
-        headers = m.Headers(tuple([one.header for one in blocks]))
+        headers = m.Headers(tuple([block.header for block in blocks]))
         for stream, peer in self.peers.items():
             if peer is but or peer.newest == tip:
                 continue
@@ -77,7 +77,7 @@ class Relay:
             elif peer.wants_headers and are_few:
                 self.ctx.send(stream, headers)
             else:
-                hashes = [one.header.hash for one in blocks] if are_few else [tip]
+                hashes = [block.header.hash for block in blocks] if are_few else [tip]
                 self.ctx.send(stream, m.Inv(tuple((m.BLOCK, one) for one in hashes)))
 
     def on_inv(self, peer: Peer, message: m.Inv) -> None:

@@ -84,9 +84,11 @@ def check_block(block: Block, height: int, time: int, max_bytes: int) -> None:
 
 
 def _check_witnesses(coinbase: Transaction, *payments: Transaction) -> None:
-    locks = [one.lock for one in coinbase.outputs if one.lock.startswith(COMMITMENT)]
+    locks = [
+        output.lock for output in coinbase.outputs if output.lock.startswith(COMMITMENT)
+    ]
     nonces = coinbase.inputs[0].witness
     require(locks, "unexpected-witness")
-    require([len(one) for one in nonces] == [32], "bad-witness-nonce-size")
+    require([len(nonce) for nonce in nonces] == [32], "bad-witness-nonce-size")
     promised = commitment(payments, nonces[0])
     require(locks[-1].startswith(promised), "bad-witness-merkle-match")

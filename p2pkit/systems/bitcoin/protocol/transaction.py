@@ -83,7 +83,7 @@ class Transaction(Message, frozen=True, dict=True, cache_hash=True):
 
     @cached_property
     def value(self) -> int:
-        return sum(one.value for one in self.outputs)
+        return sum(output.value for output in self.outputs)
 
     @property
     def is_coinbase(self) -> bool:
@@ -102,7 +102,7 @@ class Transaction(Message, frozen=True, dict=True, cache_hash=True):
 
     def pack(self) -> bytes:
         body = counted([one.pack() for one in self.inputs])
-        body += counted([one.pack() for one in self.outputs])
+        body += counted([output.pack() for output in self.outputs])
         if self.has_witness:
             stacks = (counted([*map(var_bytes, one.witness)]) for one in self.inputs)
             body = b"\0\1" + body + b"".join(stacks)

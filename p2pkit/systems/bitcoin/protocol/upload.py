@@ -47,7 +47,7 @@ class Upload:
             entries = [last] if last else []
         elif last in entries:
             del entries[entries.index(last) + 1 :]
-        self.ctx.send(peer.stream, m.Headers(tuple(one.header for one in entries)))
+        self.ctx.send(peer.stream, m.Headers(tuple(entry.header for entry in entries)))
 
     def on_get_blocks(self, peer: Peer, message: m.GetBlocks) -> None:
         peer.requests += 1
@@ -60,7 +60,7 @@ class Upload:
 
     def on_get_mempool(self, peer: Peer, _: m.GetMempool) -> None:
         if txids := list(islice(self.node.mempool.entries, m.MAX_ITEMS)):
-            self.ctx.send(peer.stream, m.Inv(tuple((m.TX, one) for one in txids)))
+            self.ctx.send(peer.stream, m.Inv(tuple((m.TX, txid) for txid in txids)))
 
     def on_get_data(self, peer: Peer, message: m.GetData) -> None:
         peer.requests += 1

@@ -35,7 +35,7 @@ class Choker:
 
     def choose(self, peers: Iterable[Neighbor], *, is_seeder: bool) -> list[Neighbor]:
         """Return the peers to keep unchoked until the next round."""
-        waiting = [one for one in peers if one.peer_interested]
+        waiting = [peer for peer in peers if peer.peer_interested]
         if self.rule == "free-rider":
             return []
         self.rng.shuffle(waiting)

@@ -87,7 +87,7 @@ def _completion(node: BitTorrent) -> Operation[int]:
 
 def _start_swarm(stage: Stage) -> Script:
     stage.memory["link"] = link = yield stage[0].apply(_seed)
-    yield [one.apply(_join, link) for one in stage.alive[1:]]
+    yield [node.apply(_join, link) for node in stage.alive[1:]]
 
 
 def _keep_downloading(stage: Stage) -> Script:
@@ -227,7 +227,9 @@ def _draw_swarms(overview: Overview) -> dict[str, Look]:
 
 
 def _tracker_tables(node: Tracker) -> Iterator[PanelTable]:
-    rows = ((key, [Peer(one) for one in peers]) for key, peers in node.torrents.items())
+    rows = (
+        (key, [Peer(peer) for peer in peers]) for key, peers in node.torrents.items()
+    )
     yield PanelTable("Swarms", ("infohash", "peers"), rows)
 
 

@@ -97,7 +97,9 @@ class Downloader:
         self._request_from_idle()
 
     def _is_requested(self, request: m.Request) -> bool:
-        return any(request in one.outstanding for one in self.neighbors.values())
+        return any(
+            request in neighbor.outstanding for neighbor in self.neighbors.values()
+        )
 
     def on_piece(self, peer: Neighbor, message: m.Piece) -> bool:
         """Store a missing block; return whether it completes a verified piece."""
@@ -198,7 +200,7 @@ class Downloader:
     def _blame_senders(self, index: int, sent: dict[m.Request, Neighbor]) -> None:
         """Ban a corrupt piece's sole sender, or save block hashes to find it later."""
         senders = list(dict.fromkeys(sent.values()))
-        self.ctx.emit(PieceRefused(index, tuple(one.stream for one in senders)))
+        self.ctx.emit(PieceRefused(index, tuple(sender.stream for sender in senders)))
         if len(senders) == 1:
             self._ban(senders[0])
             return

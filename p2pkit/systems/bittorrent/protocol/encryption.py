@@ -146,7 +146,9 @@ class PeerStream:
         else:
             yield from self._skip_past(self._hash(b"req1"))
             mark = yield from self._take(20)
-            name = {self._torrent_tag(one): one for one in self._infohashes}.get(mark)
+            name = {
+                self._torrent_tag(infohash): infohash for infohash in self._infohashes
+            }.get(mark)
             if name is None:
                 raise RemoteProtocolError("unknown infohash")
             self._decrypt = rc4(self._hash(b"keyA", name))

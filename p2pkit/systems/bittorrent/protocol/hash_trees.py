@@ -190,7 +190,7 @@ class LayerFetcher:
         self.neighbors = neighbors
         self._on_known = on_known
         self._ban = ban
-        self._missing = {one.root: one for one in trees}
+        self._missing = {tree.root: tree for tree in trees}
         self._layers: dict[bytes, bytes] = {}
         self._received: list[bytes] = []  # hashes received for the current file
         self._source: Neighbor | None = None

@@ -86,11 +86,11 @@ class Metainfo(Struct, frozen=True):
             files = tuple(pad_to_pieces(rooted, size))
         else:
             files = _with_roots(list(listing.files(meta)), rooted)
-        length = sum(one.length for one in files)
+        length = sum(file.length for file in files)
         untrusted.require_hashes(meta, length)
         trees = tuple(_trees(files, size, layers))
         hashes = meta.get(b"pieces", b"")
-        if hashes and not all(one.layer for one in trees):
+        if hashes and not all(tree.layer for tree in trees):
             trees = ()  # the version 1 hashes are enough
         second = sha256(info).digest() if rooted else b""
         found = cls(info, name, size, hashes, files, length, sha256=second, trees=trees)
@@ -104,7 +104,7 @@ class Metainfo(Struct, frozen=True):
     @property
     def unknown(self) -> list[Tree]:
         """The trees whose piece layer must still be fetched from neighbors."""
-        return [one for one in self.trees if not one.layer]
+        return [tree for tree in self.trees if not tree.layer]
 
     @property
     def trackers(self) -> tuple[str, ...]:
@@ -140,9 +140,9 @@ class Metainfo(Struct, frozen=True):
         announce = {b"announce": self.announce.encode()} if self.announce else {}
         whole: dict[bytes, Any] = {**announce, b"created by": b"p2pkit"}
         if self.others:
-            whole[b"announce-list"] = [[one.encode()] for one in self.trackers]
+            whole[b"announce-list"] = [[tracker.encode()] for tracker in self.trackers]
         if self.web_seeds:
-            whole[b"url-list"] = [one.encode() for one in self.web_seeds]
+            whole[b"url-list"] = [seed.encode() for seed in self.web_seeds]
         if self.trees:
             layers = {x.root: x.layer for x in self.trees if x.count > 1}
             whole[b"piece layers"] = layers
@@ -168,7 +168,7 @@ def _with_roots(files: list[File], rooted: list[File]) -> tuple[File, ...]:
     """Add the version 2 roots to `files`, if both versions list the same files."""
     roots = iter(rooted)
     found = [x if x.is_padding else replace(x, root=next(roots, x).root) for x in files]
-    plain = [(one.path, one.length) for one in files if not one.is_padding]
+    plain = [(file.path, file.length) for file in files if not file.is_padding]
     is_same = plain == [(one.path, one.length) for one in rooted]
     return tuple(found if is_same else files)
 
@@ -177,22 +177,22 @@ def _trees(
     files: Iterable[File], piece_length: int, layers: Mapping[bytes, bytes]
 ) -> Iterator[Tree]:
     at = 0
-    for one in files:
-        if one.root:
-            tree = Tree(one.root, one.length, at // piece_length, piece_length)
+    for file in files:
+        if file.root:
+            tree = Tree(file.root, file.length, at // piece_length, piece_length)
             is_fit = at % piece_length == 0
-            known = tree.with_layer(layers.get(one.root, b"")) if is_fit else None
+            known = tree.with_layer(layers.get(file.root, b"")) if is_fit else None
             yield known or tree
-        at += one.length
+        at += file.length
 
 
 def pad_to_pieces(files: Sequence[File], piece_length: int) -> Iterator[File]:
     """Yield files with padding, so that each starts on a piece boundary."""
-    left = sum(one.length for one in files)
-    for one in files:
-        yield one
-        left -= one.length
-        if left and (gap := -one.length % piece_length):
+    left = sum(file.length for file in files)
+    for file in files:
+        yield file
+        left -= file.length
+        if left and (gap := -file.length % piece_length):
             yield File((".pad", str(gap)), gap, is_padding=True)
 
 
@@ -208,7 +208,7 @@ def describe(
     `hashes` are the version 1 piece hashes, and `layers` the version 2 piece layers by
     file root. With both, the torrent is a hybrid.
     """
-    paths = [[part.encode(errors="replace") for part in one.path] for one in files]
+    paths = [[part.encode(errors="replace") for part in file.path] for file in files]
     title = name.encode(errors="replace")
     info: dict[bytes, Any] = {b"name": title, b"piece length": piece_length}
     if pieces := b"".join(hashes):
@@ -319,7 +319,7 @@ class Magnet(Struct, frozen=True):
         if self.sha256:
             params.append(("xt", f"urn:btmh:{untrusted.SHA256}{self.sha256.hex()}"))
         params += [("dn", self.name)] if self.name else []
-        params += [("x.pe", format_address(one)) for one in self.peers]
-        params += [("tr", one) for one in self.trackers]
-        params += [("ws", one) for one in self.web_seeds]
+        params += [("x.pe", format_address(peer)) for peer in self.peers]
+        params += [("tr", tracker) for tracker in self.trackers]
+        params += [("ws", seed) for seed in self.web_seeds]
         return f"magnet:?{urlencode(params, safe=':[]', quote_via=quote)}"

@@ -211,7 +211,7 @@ class BitTorrent(core.Protocol):
     def _remember_peers(self, peers: Sequence[Address]) -> None:
         me = self.ctx.me.address
         known = self.known
-        for address in [one for one in peers if one not in known and one != me]:
+        for address in [peer for peer in peers if peer not in known and peer != me]:
             known.put(address, None)
         self._dial_peers()
 
@@ -275,7 +275,7 @@ class BitTorrent(core.Protocol):
 
     def _retry_encrypted(self, stream: Address) -> None:
         """Reconnect with encryption, unless the peer is already connected to us."""
-        if stream in {one.address for one in self.peers.values()}:
+        if stream in {peer.address for peer in self.peers.values()}:
             self._needs_crypto.pop(stream, None)
         else:
             self._refused.discard(stream)
@@ -377,7 +377,7 @@ class BitTorrent(core.Protocol):
         """Connect to known peers; a seeder only to those that `meet` has named."""
         if self.metadata is None or (self.complete.done and not self._dial_once):
             return
-        taken = {one.address for one in self.peers.values()}
+        taken = {peer.address for peer in self.peers.values()}
         taken |= self._dialing | self._refused
         for address in self.known:
             if len(self.peers) + len(self._dialing) >= self.config.max_peers:
@@ -548,7 +548,7 @@ class BitTorrent(core.Protocol):
             nothing = {"role": "leecher", "map": "", "pieces": 0, "count": 0}
             return nothing | {"waits_for": self.waits_for()}
         content = self.exchange.content
-        others = [one for one in self.peers.values() if one.pieces != content.all]
+        others = [peer for peer in self.peers.values() if peer.pieces != content.all]
         return {
             "role": "leecher" if content.missing else "seeder",
             "map": piece_bar(content.pieces, content.metainfo.count),

@@ -21,8 +21,8 @@ Strategy = Callable[[Sequence[int], Sequence[int], Rng], int]
 
 def rarest_first(pieces: Sequence[int], copies: Sequence[int], rng: Rng) -> int:
     """Return a random piece among those that the fewest peers have."""
-    fewest = min(copies[one] for one in pieces)
-    return rng.choice([one for one in pieces if copies[one] == fewest])
+    fewest = min(copies[piece] for piece in pieces)
+    return rng.choice([piece for piece in pieces if copies[piece] == fewest])
 
 
 def at_random(pieces: Sequence[int], copies: Sequence[int], rng: Rng) -> int:

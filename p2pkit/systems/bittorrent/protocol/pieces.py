@@ -141,7 +141,7 @@ class Content:
         self.store = store
         self.pieces = pieces
         self.all = (1 << metainfo.count) - 1
-        self.trees = {one.root: one for one in metainfo.trees}
+        self.trees = {tree.root: tree for tree in metainfo.trees}
 
     @property
     def missing(self) -> int:
@@ -160,9 +160,9 @@ class Content:
         missing = set(piece_indices(self.missing))
         size = self.metainfo.piece_length
         found = at = 0
-        for one in self.metainfo.files:
-            end = at + one.length
-            if not one.is_padding:
+        for file in self.metainfo.files:
+            end = at + file.length
+            if not file.is_padding:
                 for index in range(at // size, -(-end // size)):
                     if index in missing:
                         found += min(end, (index + 1) * size) - max(at, index * size)
@@ -223,7 +223,7 @@ def metainfo_of_store(
 
     For version 2 and hybrid torrents, the files must be aligned by `pad_to_pieces`.
     """
-    length = sum(one.length for one in files)
+    length = sum(file.length for file in files)
     hashes = list[bytes]()
     if version != "v2":
         places = range(0, length, piece_length)

@@ -134,8 +134,8 @@ class Tracker(core.Protocol):
         elif url.path == "/scrape":
             names = b"complete", b"downloaded", b"incomplete"
             files: Bencodable = {
-                one: dict(zip(names, self._counts(one), strict=True))
-                for one in infohashes[: udp.MAX_SCRAPED]
+                infohash: dict(zip(names, self._counts(infohash), strict=True))
+                for infohash in infohashes[: udp.MAX_SCRAPED]
             }
             answer = Answer(200, bencode({b"files": files}))
         self.ctx.send_stream(stream, answer)
@@ -273,8 +273,8 @@ def read_reply(body: bytes) -> TrackerReply:
 
 def _dict_peers(peers: list[Any]) -> Iterator[Address]:
     """Yield the peers of a non-compact list, skipping those with host names."""
-    for one in peers:
-        fields = one if isinstance(one, dict) else {}
+    for peer in peers:
+        fields = peer if isinstance(peer, dict) else {}
         host, port = fields.get(b"ip"), fields.get(b"port")
         if isinstance(host, bytes) and type(port) is int and 0 < port < 65_536:
             with suppress(ValueError):

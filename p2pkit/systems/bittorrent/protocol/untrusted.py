@@ -314,8 +314,8 @@ def infohashes(topics: Sequence[str]) -> tuple[bytes, bytes]:
     the second. The second is empty if absent.
     """
     first = second = b""
-    for one in topics:
-        kind, _, digits = one.strip().lower().rstrip("/").rpartition(":")
+    for topic in topics:
+        kind, _, digits = topic.strip().lower().rstrip("/").rpartition(":")
         with suppress(ValueError):  # another topic may be usable; see below
             if kind == "urn:btih":
                 is_hex = len(digits) == 40

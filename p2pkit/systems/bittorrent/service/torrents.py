@@ -59,7 +59,7 @@ class FileStore(Closing):
         self.files = files
         self.root = root
         self.is_part = is_part
-        self._ends = list(accumulate(one.length for one in files))
+        self._ends = list(accumulate(file.length for file in files))
         self._open: dict[tuple[int, bool], FileIO] = {}
         self._run: list[bytes] = []  # consecutive blocks that are not written yet
         self._run_at = self._run_bytes = 0
@@ -261,7 +261,7 @@ def describe_path(
     `files`: those to include; by default all that `files_in` finds.
     """
     files = files or files_in(path)[0]
-    if not (length := sum(one.length for one in files)):
+    if not (length := sum(file.length for file in files)):
         reason = f"{path} has no content to share"
         raise LocalProtocolError(reason)
     size = default_piece_length(length)

@@ -147,7 +147,7 @@ class Announcer:
 
     def _add_peers(self, peers: list[Address], reply: TrackerReply) -> None:
         outside = self.node.network.outside
-        near = [one for one in peers if is_allowed_ip(one[0], outside=outside)]
+        near = [peer for peer in peers if is_allowed_ip(peer[0], outside=outside)]
         problem = reply.warning and f"warning: {reply.warning!r}"
         if len(near) < len(peers):
             problem = "it names peers outside this machine; pass --allow-outside"

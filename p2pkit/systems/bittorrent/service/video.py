@@ -32,10 +32,10 @@ class VideoServer:
         self.files: dict[str, tuple[int, int]] = {}  # start and length, by path
         metainfo = self.content.metainfo
         at = 0
-        for one in metainfo.files:
-            if not one.is_padding:
-                self.files["/".join(("", metainfo.name, *one.path))] = at, one.length
-            at += one.length
+        for file in metainfo.files:
+            if not file.is_padding:
+                self.files["/".join(("", metainfo.name, *file.path))] = at, file.length
+            at += file.length
         self._playheads: dict[object, int] = {}  # by reader
         self._on_piece = asyncio.Event()
 

@@ -33,7 +33,7 @@ class Accounts:
         self.secret = secret
         self.max_accounts = most
         self.guest_key = token(secret, "guest")
-        self.by_key = {one.key: one.name for one in db.accounts.values()}
+        self.by_key = {account.key: account.name for account in db.accounts.values()}
         self.by_key[self.guest_key] = "guest"
 
     def create(self, form: dict[str, str]) -> str:

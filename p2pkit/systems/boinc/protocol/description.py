@@ -67,7 +67,7 @@ def _look(node: Boinc) -> Look:
     db = node.project.db
     results = dict[int, list[str]]()
     units = list(islice(reversed(db.units.values()), SHOWN_UNITS))[::-1]
-    for task in (task for one in units for task in one.tasks):
+    for task in (task for unit in units for task in unit.tasks):
         results.setdefault(task.host, []).append(RESULTS.get(task.state, PENDING))
     cells = [RESULTS["valid"] if x.state == "accepted" else PENDING for x in units]
     hosts = {k: (x.credit, results.get(k, [])[-4:]) for k, x in db.hosts.items()}

@@ -45,7 +45,9 @@ class Boinc(Protocol):
 
     def bootstrap(self, contacts: Sequence[Address]) -> Operation[None]:
         """Attach to the project behind the contacts; without any, become one."""
-        self.contacts = [one for one in contacts if one != self.ctx.me.address]
+        self.contacts = [
+            contact for contact in contacts if contact != self.ctx.me.address
+        ]
         if not (self.contacts or self.project or self._client.volunteer):
             self.found(self.ctx.rng.randbytes(32))
         if self.project or self._client.volunteer:
@@ -84,7 +86,7 @@ class Boinc(Protocol):
     def hosts(self) -> list[Host]:
         """Return the record of every host."""
         hosts = self._require_project().db.hosts.values()
-        return [msgspec.structs.replace(one) for one in hosts]
+        return [msgspec.structs.replace(host) for host in hosts]
 
     def cancel(self, batch: str, why: str = "it was canceled") -> None:
         """Cancel the unfinished units of a batch."""

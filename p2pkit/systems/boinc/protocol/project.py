@@ -73,9 +73,9 @@ class Project:
         if why and not self._was_starved:
             self.db.ctx.emit(Starved(why))
         self._was_starved = bool(why)
-        for one in self.refusals:
-            self.counts[one.reason] += 1
-            self.db.ctx.emit(Refused(one.reason, one.why))
+        for refusal in self.refusals:
+            self.counts[refusal.reason] += 1
+            self.db.ctx.emit(Refused(refusal.reason, refusal.why))
 
     def inspect(self) -> dict[str, Any]:
         return {

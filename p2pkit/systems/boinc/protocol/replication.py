@@ -44,8 +44,8 @@ def may_vote(
             return False
     voters = [hosts[task.host] for task in unit.tasks if task.state != "lost"]
     if config.one_per_account:
-        return all(one.account != host.account for one in voters)
-    return all(one is not host for one in voters)
+        return all(voter.account != host.account for voter in voters)
+    return all(voter is not host for voter in voters)
 
 
 def would_speed_up(unit: Unit, now_s: float, ends_s: float) -> bool:

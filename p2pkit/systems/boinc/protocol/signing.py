@@ -72,7 +72,7 @@ def _random_prime(secret: bytes) -> int:
 
 
 def _to_text(*numbers: int) -> str:
-    digits = "".join(one.to_bytes(KEY_BYTES).hex() for one in numbers)
+    digits = "".join(number.to_bytes(KEY_BYTES).hex() for number in numbers)
     return "\n".join([*wrap(digits, 64), ".\n"])
 
 

@@ -52,7 +52,9 @@ class Volunteer:
             if self.attachment.host:
                 joined.finish(None)
             acked = {text(one, "name") for one in find_all(reply, "result_ack")}
-            reports = [one for one in reports if text(one, "name") not in acked]
+            reports = [
+                report for report in reports if text(report, "name") not in acked
+            ]
             for task in (tasks := list(find_all(reply, "result"))):
                 if self.machine.should_leave():
                     self.machine.departed_s = self.ctx.now()

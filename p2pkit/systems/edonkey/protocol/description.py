@@ -48,7 +48,7 @@ def share(node: Actor, name: str = "holiday film.avi") -> Script:
 def search(node: Actor, words: str = "song") -> Script:
     """Ask the server for files with these words in their names."""
     hits = yield node.search(words)
-    names = ", ".join(f"{one.name} ({one.sources})" for one in hits[:5])
+    names = ", ".join(f"{hit.name} ({hit.sources})" for hit in hits[:5])
     return f"{node} found {len(hits)} files; with their sources: {names or 'none'}."
 
 
@@ -68,14 +68,14 @@ def set_firewalled(node: Actor, firewalled: bool = True) -> Script:
 
 def _setup(stage: Stage) -> Script:
     peers = stage.alive[1:]
-    yield [one.set_firewalled() for one in peers if one.index % 4 == 0]
-    yield [one.share(_song(one), _content(_song(one))) for one in peers]
+    yield [peer.set_firewalled() for peer in peers if peer.index % 4 == 0]
+    yield [peer.share(_song(peer), _content(_song(peer))) for peer in peers]
 
 
 def _download(stage: Stage) -> Script:
     peers = [one for one in stage.alive if one.index]
     node = stage.pick(peers)
-    owner = stage.pick(one for one in peers if one.index != node.index)
+    owner = stage.pick(peer for peer in peers if peer.index != node.index)
     name = _song(owner)
     link = yield owner.share(name, _content(name))
     ours, theirs = yield [node.inspect(), owner.inspect()]
@@ -120,7 +120,7 @@ def _server_tables(server: Ed2kServer) -> Iterator[PanelTable]:
     files = (
         (
             next(iter(holders.values())).offers[key][0].name,
-            [Peer(one.address) for one in holders.values() if one.address],
+            [Peer(holder.address) for holder in holders.values() if holder.address],
         )
         for key, holders in server.index.items()
     )

@@ -320,7 +320,10 @@ class Download:
 
     def _on_due(self, source: Source) -> None:
         if source.peer is None:
-            if not any(one.endpoint == source.endpoint for one in self.connections):
+            if not any(
+                connection.endpoint == source.endpoint
+                for connection in self.connections
+            ):
                 self._set_state(source, "unconnected", self._backoff(source))
                 source.attempts += 1
                 self.connections.reach(source.endpoint)
@@ -337,9 +340,9 @@ class Download:
 
     def _why_failed(self) -> str:
         sources = self.sources.values()
-        if any(one.corrupt for one in sources):
+        if any(source.corrupt for source in sources):
             return "its sources send data that does not match the link; find another"
-        if any(one.state == "queued" for one in sources):
+        if any(source.state == "queued" for source in sources):
             return f"no upload slot within {self.config.queue_s:g} s; try again later"
         if not sources and not self.session.id:
             return "no source is known, and this peer is not logged in to a server"

@@ -114,7 +114,7 @@ class Edonkey(core.Protocol):
         """Share a `File` in any store; the operation ends when it is complete."""
         self._require_peer()
         key = file.link.hash
-        endpoints = [m.Endpoint.at(one) for one in sources]
+        endpoints = [m.Endpoint.at(source) for source in sources]
         if key not in self.files and len(self.files) >= self.config.max_files:
             reason = f"cannot share over {len(self.files)} files: raise max_files"
             raise LocalProtocolError(reason)
@@ -176,7 +176,9 @@ class Edonkey(core.Protocol):
         self.uploads.tick()
         self._run_downloads()
         waiters = [*self.uploads.queue.values(), *self.uploads.slots.values()]
-        sources = [x for one in self.downloads.values() for x in one.sources.values()]
+        sources = [
+            x for download in self.downloads.values() for x in download.sources.values()
+        ]
         busy = [x.peer for x in sources] + [x.peer for x in waiters]
         self.connections.close_idle(set(busy))
 
@@ -277,7 +279,9 @@ class Edonkey(core.Protocol):
             "is_low": self.session.endpoint.is_low,
             "files": {x.link.name: x.have.bit_count() / x.parts for x in files},
             "queue": len(self.uploads.queue),
-            "uploaded_bytes": sum(one.sent for one in self.uploads.accounts.values()),
+            "uploaded_bytes": sum(
+                account.sent for account in self.uploads.accounts.values()
+            ),
         }
 
     def save(self) -> bytes:

@@ -84,7 +84,9 @@ class Ed2kServer(Protocol):
 
     def bootstrap(self, contacts: Sequence[Address]) -> Operation[Any]:
         """Start serving, and list `contacts` as other servers."""
-        return super().bootstrap([m.Endpoint.at(one).address for one in contacts[:255]])
+        return super().bootstrap(
+            [m.Endpoint.at(contact).address for contact in contacts[:255]]
+        )
 
     def on_connected(self, stream: Address) -> None:
         if stream in self._probes:
@@ -125,8 +127,8 @@ class Ed2kServer(Protocol):
                 self.ctx.send(stream, m.SearchResult(tuple(hits)))
             case m.GetSources():
                 holders = self.index.get(message.hash, {}).values()
-                peers = (one.endpoint for one in holders if one is not client)
-                found = [one for one in peers if one.id]
+                peers = (holder.endpoint for holder in holders if holder is not client)
+                found = [peer for peer in peers if peer.id]
                 some = self.ctx.rng.sample(found, min(len(found), MAX_SOURCES))
                 self.ctx.send(stream, m.FoundSources(message.hash, tuple(some)))
             case m.CallbackRequest():

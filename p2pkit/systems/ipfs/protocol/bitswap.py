@@ -49,8 +49,8 @@ class Bitswap:
         has = [protobuf((1, bytes(cid)), (2, not yes)) for cid, yes in self.has.items()]
         return protobuf(
             (1, protobuf(*wants, (2, self.is_full or None)) or None),
-            *((3, one) for one in blocks),
-            *((4, one) for one in has),
+            *((3, block) for block in blocks),
+            *((4, ha) for ha in has),
         )
 
     @classmethod

@@ -54,7 +54,7 @@ def _add_then_get(stage: Stage) -> Script:
     word = stage.word()
     folder = {f"{i}.txt": f"{word} {i}".encode() * 100 for i in range(FILES)}
     cid = yield owner.add(folder)
-    reader = stage.pick(one for one in stage.alive if one.index != owner.index)
+    reader = stage.pick(node for node in stage.alive if node.index != owner.index)
     expect((yield reader.get(cid)) == folder, f"{reader} received other content")
     return f"{owner} added a folder and {reader} fetched it by its CID {cid[:12]}…"
 
@@ -85,7 +85,7 @@ def _tables(node: Ipfs) -> Iterator[PanelTable]:
     yield PanelTable("Block store", ("blocks", "bytes"), sizes)
     peers = {name: Peer(one.listens_at) for name, one in node.host.peers.items()}
     wants = (
-        (str(cid), [peers[one] for one in search.holders if one in peers])
+        (str(cid), [peers[holder] for holder in search.holders if holder in peers])
         for cid, search in node.wants.searches.items()
     )
     yield PanelTable("Want list", ("CID", "peers that have it"), wants)

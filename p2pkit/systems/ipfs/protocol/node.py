@@ -95,8 +95,10 @@ class Ipfs(Protocol):
 
     def bootstrap(self, contacts: Sequence[Address]) -> Operation[None]:
         """Connect to all contacts; fails only if every attempt fails."""
-        self.contacts = tuple(one for one in contacts if one != self.ctx.me.address)
-        dials = [self.connect(str(Multiaddress(one))) for one in self.contacts]
+        self.contacts = tuple(
+            contact for contact in contacts if contact != self.ctx.me.address
+        )
+        dials = [self.connect(str(Multiaddress(contact))) for contact in self.contacts]
         joined: Operation[None] = Operation("bootstrap")
 
         def on_dialed(_: object = None) -> None:
@@ -212,7 +214,7 @@ class Ipfs(Protocol):
         self.ctx.after(self.config.retry_s, self._on_round)
 
     def _redial(self) -> None:
-        connected = {one.listens_at for one in self.host.peers.values()}
+        connected = {peer.listens_at for peer in self.host.peers.values()}
         for address, to in self._peering.items():
             if address not in connected:
                 self.host.dial(to)

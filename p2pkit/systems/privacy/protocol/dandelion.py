@@ -117,7 +117,7 @@ class Dandelion(Diffusion):
             self.stem_peers = rng.sample(peers, min(self.config.stem_peers, len(peers)))
             self.routes.clear()
         if sender not in self.routes:
-            onward = [one for one in self.stem_peers if one != sender]
+            onward = [peer for peer in self.stem_peers if peer != sender]
             self.routes.put(sender, rng.choice(onward or self.stem_peers))
         return self.routes[sender]
 

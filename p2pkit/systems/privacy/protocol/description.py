@@ -99,7 +99,7 @@ def _draw_circuit(overview: Overview) -> dict[str, Look]:
     names = {node_id: name for name, node_id in overview.ids.items()}
     for record in reversed(overview.records):
         if isinstance(done := record.event, Finished) and done.steps:
-            path = [record.node, *(names.get(one.peer, "") for one in done.steps)]
+            path = [record.node, *(names.get(step.peer, "") for step in done.steps)]
             for hop, (name, to) in enumerate(pairwise([*path, ""])):
                 role = (SENDER, *LAYERS)[hop]
                 left = LAYERS[hop:]
@@ -118,7 +118,7 @@ def _route_tables(node: Dandelion) -> Iterator[PanelTable]:
 
 
 def _relay_tables(node: Onion) -> Iterator[PanelTable]:
-    yield PanelTable("Guards", ("relay",), ([Peer(one)] for one in node.guards))
+    yield PanelTable("Guards", ("relay",), ([Peer(guard)] for guard in node.guards))
     texts = ([one.decode(errors="replace")] for one in node.inbox)
     yield PanelTable("Messages from unknown senders", ("text",), texts)
     keys = ((Peer(one), key) for one, key in sorted(node.directory.keys.items()))

@@ -43,15 +43,15 @@ class Directory:
 
     def fetch(self, relays: Sequence[Address]) -> Operation[None]:
         """Request the keys of `relays`, retrying until each has responded."""
-        if not all(isinstance(one, tuple) for one in relays):
+        if not all(isinstance(relay, tuple) for relay in relays):
             reason = (
                 f"cannot add the relays {brief(relays)}: pass a list of (host, port) "
                 "tuples, such as cluster.addresses"
             )
             raise core.LocalProtocolError(reason)
-        for one in relays:
-            if one != self.ctx.me.address and one not in self.keys:
-                self._missing[one] = None
+        for relay in relays:
+            if relay != self.ctx.me.address and relay not in self.keys:
+                self._missing[relay] = None
         if self._fetching.done:
             self._fetching = Operation("add_relays")
         fetching = self._fetching

@@ -86,7 +86,7 @@ def _combine(overview: Overview) -> dict[str, Look]:
     return {
         name: overview.looks[name]._replace(
             color=FRESH if clocks == newest else STALE,
-            cells=[ELEMENT * (one in cart) for one in elements],
+            cells=[ELEMENT * (element in cart) for element in elements],
         )
         for name, (clocks, cart) in states.items()
     }

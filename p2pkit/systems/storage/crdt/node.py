@@ -120,7 +120,9 @@ class Crdt(Protocol):
 
     def bootstrap(self, contacts: Sequence[Address]) -> Operation[None]:
         """Gossip with these peers from now on."""
-        self.contacts = tuple(one for one in contacts if one != self.ctx.me.address)
+        self.contacts = tuple(
+            contact for contact in contacts if contact != self.ctx.me.address
+        )
         return self.gossip.bootstrap(contacts)
 
     def stop(self) -> None:

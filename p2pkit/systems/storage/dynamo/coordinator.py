@@ -38,7 +38,7 @@ class Coordinator:
             and found.versions
             and m.fits_limit(found)
         ):
-            current = sum(one.siblings == found for one in read.replies.values())
+            current = sum(reply.siblings == found for reply in read.replies.values())
             if current < self.config.w:
                 await self.write(key, found)
         return found
@@ -53,7 +53,9 @@ class Coordinator:
             read = await self.read(key, config.r)
             found = self.merged(read)
             context = found.clock
-            time_us = max([time_us, *(one.time_us + 1 for one in found.versions)])
+            time_us = max(
+                [time_us, *(version.time_us + 1 for version in found.versions)]
+            )
         if has_clocks:
             read = read or await self.read(key, 1)
             state = await self.stamp(read, value, context or (), time_us)

@@ -45,7 +45,7 @@ def put(node: Actor, key: str = "cart", value: str = "milk") -> Script:
 def get(node: Actor, key: str = "cart") -> Script:
     """Read a key from a quorum; concurrent writes come back as siblings."""
     reading = yield node.get(key.encode())
-    values = [repr(one.decode(errors="replace")) for one in reading.values]
+    values = [repr(value.decode(errors="replace")) for value in reading.values]
     return f"{node} read {' and '.join(values) or 'no value'} from {key}."
 
 
@@ -101,7 +101,7 @@ def _tables(node: Dynamo) -> Iterator[PanelTable]:
     )
     yield PanelTable("Replica", ("key", "siblings", "writes"), rows)
     hints = node.replica.hints.items()
-    held = ((key, [Peer(one) for one in sorted(homes)]) for key, homes in hints)
+    held = ((key, [Peer(home) for home in sorted(homes)]) for key, homes in hints)
     yield PanelTable("Hinted handoff", ("key", "held for"), held)
     yield members(node.members)
 

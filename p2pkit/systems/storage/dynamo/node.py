@@ -91,7 +91,9 @@ class Dynamo(members.Member):
     def merge(self, key: bytes, state: Siblings) -> Operation[None]:
         """Write versions that exist already, such as those of a backup."""
         state = members.require_type(state, Siblings, "state of a key")
-        dots = tuple(one.dot for one in state.versions)  # last-writer has no clock
+        dots = tuple(
+            version.dot for version in state.versions
+        )  # last-writer has no clock
         state = Siblings(state.versions, join(state.clock, dots))
         if not m.fits_limit(state):
             reason = f"the siblings of a key have at most {m.MAX_STATE_BYTES:,} bytes"

@@ -52,7 +52,9 @@ class Siblings(Struct, frozen=True, array_like=True):
     clock: Clock = ()
 
     def values(self) -> tuple[bytes, ...]:
-        return tuple(one.value for one in self.versions if one.value is not None)
+        return tuple(
+            version.value for version in self.versions if version.value is not None
+        )
 
     def write(
         self, writer: str, value: bytes | None, context: Clock, time_us: int
@@ -60,7 +62,9 @@ class Siblings(Struct, frozen=True, array_like=True):
         """Return the state after a write by a client that has read `context`."""
         clock = join(self.clock, context)
         dot = writer, min(dict(clock).get(writer, 0) + 1, MAX_COUNT)
-        unseen = [one for one in self.versions if not one.is_known_to(context)]
+        unseen = [
+            version for version in self.versions if not version.is_known_to(context)
+        ]
         versions = sorted([*unseen, Version(dot, time_us, value)], key=Version.rank)
         return Siblings(tuple(versions), join(clock, (dot,)))
 
@@ -72,12 +76,14 @@ def join(a: Clock, b: Clock) -> Clock:
 
 def keep_siblings(a: Siblings, b: Siblings) -> Siblings:
     """Merge two states, dropping the versions that either side has superseded."""
-    in_both = {one.dot for one in a.versions} & {one.dot for one in b.versions}
+    in_both = {version.dot for version in a.versions} & {
+        version.dot for version in b.versions
+    }
     kept = {
-        one
+        version
         for ours, theirs in ((a, b), (b, a))
-        for one in ours.versions
-        if one.dot in in_both or not one.is_known_to(theirs.clock)
+        for version in ours.versions
+        if version.dot in in_both or not version.is_known_to(theirs.clock)
     }
     return Siblings(tuple(sorted(kept, key=Version.rank)), join(a.clock, b.clock))
 

@@ -139,7 +139,9 @@ class Holders:
 def rebuild(key: bytes, fragments: Sequence[m.Fragment], k: int) -> bytes | None:
     """Decode a value from fragments; None if too few or if it does not match `key`."""
     size = fragments[0].size
-    pieces = {one.index: one.data for one in fragments if one.size == size}
+    pieces = {
+        fragment.index: fragment.data for fragment in fragments if fragment.size == size
+    }
     if len(pieces) < k:
         return None
     value = isal.decode(pieces, k, size)

@@ -50,7 +50,9 @@ def encode(data: bytes, k: int, n: int) -> list[bytes]:
     pieces = reed_solomon.split(data, k)
     parity = [BytesIO() for _ in range(k, n)]
     for at in range(0, len(pieces[0]), STRIPE_BYTES):
-        coded = fast.encode(b"".join([one[at : at + STRIPE_BYTES] for one in pieces]))
+        coded = fast.encode(
+            b"".join([piece[at : at + STRIPE_BYTES] for piece in pieces])
+        )
         for fragment, stripe in zip(parity, coded[k:], strict=True):
             fragment.write(memoryview(stripe)[HEADER_BYTES:])
     return pieces + [one.getvalue() for one in parity]

@@ -106,7 +106,7 @@ class MemberConfig(Settings, frozen=True, kw_only=True):
 
 @lru_cache(maxsize=16)
 def _ring(members: frozenset[Address], points: int) -> tuple[Ring, dict[str, Address]]:
-    named = {format_address(one): one for one in members}
+    named = {format_address(member): member for member in members}
     return Ring(named, points), named
 
 
@@ -220,7 +220,9 @@ class Members:
             await gather(self.tasks, map(greet, new))
             if is_guest:
                 break
-        if not answered and (silent := [one for one in contacts if one != self.me]):
+        if not answered and (
+            silent := [contact for contact in contacts if contact != self.me]
+        ):
             where = ", ".join(map(format_address, silent))
             reason = f"no node answered at {where}: check that a node is there"
             raise PeerUnreachable(reason)
@@ -284,7 +286,10 @@ class Member(Protocol):
 
     def __init__(self, ctx: Context, config: Any = None) -> None:
         super().__init__(ctx, self.Config.of(config))
-        terms = [f"{one}={getattr(self.config, one)}" for one in self.shared_settings]
+        terms = [
+            f"{setting}={getattr(self.config, setting)}"
+            for setting in self.shared_settings
+        ]
         if self.config.virtual_nodes != VIRTUAL_NODES:  # older nodes omit the default
             terms.append(f"virtual_nodes={self.config.virtual_nodes}")
         self.members = Members(
@@ -305,7 +310,7 @@ class Member(Protocol):
 
     def retire(self, address: Address) -> None:
         """Remove a member from the ring permanently; others take over its keys."""
-        if not any(address == one for one in self.members.heartbeats):
+        if not any(address == heartbeat for heartbeat in self.members.heartbeats):
             reason = f"{brief(address)} is no member: name one by its (host, port)"
             raise LocalProtocolError(reason)
         self.members.merge(((address, RETIRED_HEARTBEAT, False),))

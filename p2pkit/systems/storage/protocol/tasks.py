@@ -44,7 +44,7 @@ def gather(
     `until` is checked whenever a call ends. Unfinished calls keep running.
     """
     operation: Operation[None] = Operation("gather")
-    running = [tasks.operation_of(one) for one in calls]
+    running = [tasks.operation_of(call) for call in calls]
     left = len(running)
 
     def on_end(ended: Operation[Any]) -> None:

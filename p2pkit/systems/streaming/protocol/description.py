@@ -56,7 +56,7 @@ def _look(node: Stream) -> Look:
     playback = node.spreading.playback
     buffer = node.spreading.playback.buffer
     masks = [buffer[one].mask if one in buffer else 0 for one in buffer.window[-6:]]
-    cells = [COMPLETE if one == FULL_MASK else PARTIAL * bool(one) for one in masks]
+    cells = [COMPLETE if mask == FULL_MASK else PARTIAL * bool(mask) for mask in masks]
     color = SOURCE if _is_source(node) else STALLED if playback.is_stalled else VIEWER
     return Look(color, cells=cells)
 

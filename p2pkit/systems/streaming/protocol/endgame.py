@@ -26,5 +26,5 @@ def request_late_chunks(relay: Relay) -> None:
         for index in chunk_indices(FULL_MASK & ~segment.mask):
             pull = Pull(segment.number, index)
             holders = [x for x in relay.peers.values() if x.has(pull.number, index)]
-            if others := [one for one in holders if pull not in one.pulled]:
+            if others := [holder for holder in holders if pull not in holder.pulled]:
                 relay.pull(max(others, key=lambda one: one.received_s), pull)

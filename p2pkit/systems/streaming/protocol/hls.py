@@ -222,20 +222,20 @@ class LivePlaylist:
             f"#EXT-X-MEDIA-SEQUENCE:{slots[0].sequence}",
             f"#EXT-X-DISCONTINUITY-SEQUENCE:{gaps}",
         ]
-        for one in slots:
-            if one.gaps != gaps:
+        for slot in slots:
+            if slot.gaps != gaps:
                 lines.append("#EXT-X-DISCONTINUITY")
-            if one.init_name not in ("", init_name):
-                lines.append(f'#EXT-X-MAP:URI="{one.init_name}"')
-            lines += f"#EXTINF:{one.segment.header.duration_s:.6f},", one.name
-            gaps = one.gaps
-            init_name = one.init_name
+            if slot.init_name not in ("", init_name):
+                lines.append(f'#EXT-X-MAP:URI="{slot.init_name}"')
+            lines += f"#EXTINF:{slot.segment.header.duration_s:.6f},", slot.name
+            gaps = slot.gaps
+            init_name = slot.init_name
         return "\n".join([*lines, "#EXT-X-ENDLIST\n" if self.has_ended else ""])
 
     def file(self, name: str) -> bytes | None:
-        for one in self.slots:
-            if name in (one.name, one.init_name):
-                data = b"".join(one.segment.chunks)
-                at = one.segment.header.init_bytes
-                return data[at:] if name == one.name else data[:at]
+        for slot in self.slots:
+            if name in (slot.name, slot.init_name):
+                data = b"".join(slot.segment.chunks)
+                at = slot.segment.header.init_bytes
+                return data[at:] if name == slot.name else data[:at]
         return None

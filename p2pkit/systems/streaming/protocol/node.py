@@ -228,8 +228,10 @@ class Relay:
         if self.config.upload is None:
             return DEFAULT_CAPACITY
         headers = [one.header for one in self.buffer.values()]
-        seconds = sum(one.duration_s for one in headers)
-        return self.uplink.rate * seconds / max(1, sum(one.size for one in headers))
+        seconds = sum(header.duration_s for header in headers)
+        return (
+            self.uplink.rate * seconds / max(1, sum(header.size for header in headers))
+        )
 
     def send(self, peer: Address, message: Any) -> None:
         """Send immediately; control messages also count against an upload limit."""

@@ -34,16 +34,16 @@ class MeshSource(Mesh):
         now_s = self.ctx.now()
         peers = list(self.peers.values())
         patience_s = relay.config.patience_s
-        first = min((one.map.needed for one in peers), default=0)
+        first = min((peer.map.needed for peer in peers), default=0)
         for segment in relay.buffer.since(first):
             number = segment.number
             taken = 0
             offered = 0
             self.offers.put(number, self.offers.get(number, {}))
-            for one in peers:
-                taken |= one.map.mask(number)
-                offered |= self.offers[number].get(one.address, 0)
-            settled = [one for one in peers if now_s > one.added_s + patience_s]
+            for peer in peers:
+                taken |= peer.map.mask(number)
+                offered |= self.offers[number].get(peer.address, 0)
+            settled = [peer for peer in peers if now_s > peer.added_s + patience_s]
             # Near the deadline serve all: some may have no other neighbor.
             is_late = relay.playback.is_late(segment)
             for index in range(m.CHUNKS):
@@ -59,7 +59,7 @@ class MeshSource(Mesh):
         """Offer a chunk to the peer with the fewest offers from its segment."""
         offers = self.offers[number]
         bit = 1 << index
-        lacking = [one.address for one in peers if one.map.lacking(number) & bit]
+        lacking = [peer.address for peer in peers if peer.map.lacking(number) & bit]
         if fit := [one for one in lacking if not offers.get(one, 0) & bit]:
             self.ctx.rng.shuffle(fit)
             chosen = min(fit, key=lambda one: offers.get(one, 0).bit_count())
@@ -99,7 +99,9 @@ class TreeSource(Trees):
         patience_s = self.relay.config.patience_s
         long_ago_s = self.relay.ctx.now() - patience_s
         segments = self.relay.buffer.since(0)
-        old = [one.number for one in segments if one.announced_s < long_ago_s]
+        old = [
+            segment.number for segment in segments if segment.announced_s < long_ago_s
+        ]
         for stripe, heads in enumerate(self.heads if old else ()):
             others = [peer for one, peer in self.peers.items() if one not in heads]
             if others and all(x.map.lacking(old[-1]) >> stripe & 1 for x in others):
@@ -111,6 +113,6 @@ class TreeSource(Trees):
         return sum(peer in heads for heads in self.heads)
 
     def map_for(self, peer: Address, ours: m.BufferMap) -> m.BufferMap:
-        routes = tuple((self.name,) if peer in one else () for one in self.heads)
+        routes = tuple((self.name,) if peer in head else () for head in self.heads)
         branches = m.Branches(routes, 0, 0, 0)
         return m.BufferMap(ours.first, ours.masks, ours.needed, branches)

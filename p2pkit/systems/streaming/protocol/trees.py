@@ -66,12 +66,12 @@ class Trees:
         """Replace lost parents, and occasionally switch to a cheaper one."""
         rng = self.relay.ctx.rng
         may_move = rng.random() < SWITCH_PROBABILITY
-        source = next((one for one in self.peers.values() if one.is_root), None)
+        source = next((peer for peer in self.peers.values() if peer.is_root), None)
         self._drop_idle_parents()
         for stripe in rng.sample(range(self.stripes), self.stripes):
             now = self.cost(self.parents[stripe], stripe)
             if now >= IDLE_HOPS or may_move or (source and source.route(stripe)):
-                costs = {one: self.cost(one, stripe) for one in self.peers.values()}
+                costs = {peer: self.cost(peer, stripe) for peer in self.peers.values()}
                 best = min(costs, key=costs.__getitem__, default=None)
                 if best is not None and costs[best] < now:
                     self.parents[stripe] = best

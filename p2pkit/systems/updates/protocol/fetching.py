@@ -57,7 +57,9 @@ class Download:
     def on_have(self, peer: Address, blocks: tuple[int, ...]) -> None:
         if peer not in self.banned:
             count = len(self.entry.blocks)
-            useful = [one for one in blocks if one < count and one not in self.stored]
+            useful = [
+                block for block in blocks if block < count and block not in self.stored
+            ]
             self.offers.setdefault(peer, {}).update(dict.fromkeys(useful))
             self._request_blocks([peer])
 
@@ -104,7 +106,10 @@ class Download:
                 self.repo.send(peer, GetBlock(self.entry.id, index))
 
     def _rarity(self, index: int) -> float:
-        return sum(index in one for one in self.offers.values()) + self.ctx.rng.random()
+        return (
+            sum(index in offer for offer in self.offers.values())
+            + self.ctx.rng.random()
+        )
 
     def _store_block(self, peer: Address, block: Block) -> None:
         self.repo.store_block(self.entry, block)

@@ -58,23 +58,23 @@ def negotiate(accept: str) -> str:
 
 
 def projects_page(entries: Iterable[Entry], form: str) -> str:
-    names = sorted({project_of(one.name) for one in entries} - {""})
+    names = sorted({project_of(entry.name) for entry in entries} - {""})
     if form == JSON:
-        return _render_json(projects=[{"name": one} for one in names])
-    return _render_html(f'<a href="{one}/">{one}</a>' for one in names)
+        return _render_json(projects=[{"name": name} for name in names])
+    return _render_html(f'<a href="{name}/">{name}</a>' for name in names)
 
 
 def project_page(name: str, entries: Sequence[Entry], form: str) -> str:
     """Render a project's file list; an entry's `about` is its Requires-Python."""
     files = []
     links = []
-    for one in entries:
-        url = f"../../files/{quote(one.name)}"
-        hashed = one.sha256.hex()
-        file = {"filename": one.name, "url": url, "hashes": {"sha256": hashed}}
-        files.append(file | {"requires-python": one.about} if one.about else file)
-        needs = f' data-requires-python="{escape(one.about)}"' if one.about else ""
-        links.append(f'<a href="{url}#sha256={hashed}"{needs}>{one.name}</a>')
+    for entry in entries:
+        url = f"../../files/{quote(entry.name)}"
+        hashed = entry.sha256.hex()
+        file = {"filename": entry.name, "url": url, "hashes": {"sha256": hashed}}
+        files.append(file | {"requires-python": entry.about} if entry.about else file)
+        needs = f' data-requires-python="{escape(entry.about)}"' if entry.about else ""
+        links.append(f'<a href="{url}#sha256={hashed}"{needs}>{entry.name}</a>')
     return _render_json(name=name, files=files) if form == JSON else _render_html(links)
 
 
@@ -91,12 +91,12 @@ def _render_html(links: Iterable[str]) -> str:
 def render_packages(entries: Iterable[Entry]) -> bytes:
     """Render apt's Packages index from the control fields of the .deb entries."""
     stanzas = []
-    for one in entries:
-        fields = {x[1].lower(): x[0] for x in _CONTROL_FIELD.finditer(one.about)}
-        if one.name.endswith(".deb") and {"package", "version"} <= fields.keys():
+    for entry in entries:
+        fields = {x[1].lower(): x[0] for x in _CONTROL_FIELD.finditer(entry.about)}
+        if entry.name.endswith(".deb") and {"package", "version"} <= fields.keys():
             lines = [fields[name] for name in fields if name not in _GENERATED_FIELDS]
-            lines += f"Filename: files/{one.name}", f"Size: {one.size}"
-            stanzas.append("\n".join([*lines, f"SHA256: {one.sha256.hex()}\n"]))
+            lines += f"Filename: files/{entry.name}", f"Size: {entry.size}"
+            stanzas.append("\n".join([*lines, f"SHA256: {entry.sha256.hex()}\n"]))
     return "\n".join(stanzas).encode()
 
 

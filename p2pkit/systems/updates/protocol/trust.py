@@ -66,7 +66,7 @@ class Trust:
             self.ctx.emit(RollbackRefused(peer, release.version))
             return False
         self.release = release
-        self.files = {one.name: one for one in release.entries}
+        self.files = {entry.name: entry for entry in release.entries}
         return True
 
     def is_signed(self, release: Release) -> bool:

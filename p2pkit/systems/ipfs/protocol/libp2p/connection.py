@@ -109,7 +109,10 @@ class Connection:
         updated = self._yamux.read(self._plain)
         messages = [one for stream in updated for one in self._on_stream(stream)]
         self._flush()
-        held = sum(len(one.inbox) + len(one.outbox) for one in self._negotiations)
+        held = sum(
+            len(negotiation.inbox) + len(negotiation.outbox)
+            for negotiation in self._negotiations
+        )
         if held > MAX_BUFFER_BYTES:
             raise RemoteProtocolError("too much buffered data")
         return messages

@@ -49,7 +49,11 @@ class Host:
 
     def sending_peers(self) -> set[str]:
         """Return the peers from which a message has been partly received."""
-        known = (one for one in self._connections.values() if one.peer_id)
+        known = (
+            connection
+            for connection in self._connections.values()
+            if connection.peer_id
+        )
         return {one.peer_id for one in known if one.is_receiving}
 
     def on_connected(self, remote: Address) -> None:
