@@ -46,26 +46,31 @@ class Assignments:
         self.settings = settings
         self._files: dict[str, list[tuple[Attempt, Sighting]]] = defaultdict(list)
         for attempt in attempts:
-            for seen in attempt.sightings:
-                if seen.download in downloads:
-                    self._files[seen.download].append((attempt, seen))
+            for sighting in attempt.sightings:
+                if sighting.download in downloads:
+                    self._files[sighting.download].append((attempt, sighting))
         self._old = OldDecisions(downloads, self._files)
         self._downloads_of = {
-            one.id: {seen.download for seen in one.sightings} for one in attempts
+            attempt.id: {sighting.download for sighting in attempt.sightings}
+            for attempt in attempts
         }
-        uploads = {it: self._uploads(it) for it in self._files}
-        stated = {it: self._stated_labs(it) for it in self._files}
+        uploads = {id_: self._uploads(id_) for id_ in self._files}
+        stated = {id_: self._stated_labs(id_) for id_ in self._files}
         self._labs: dict[str, set[str]] = {}  # by download; empty if it is not evident
         self._mixed: dict[str, str] = {}  # by download, the question for the teacher
         self._confirmed: set[str] = set()  # the downloads whose labs were stated
         for id_ in self._files:
-            same = [it for it in uploads if it == id_ or uploads[it] & uploads[id_]]
-            labs = stated[id_] or set[str]().union(*(stated[it] for it in same))
+            same = [
+                other
+                for other in uploads
+                if other == id_ or uploads[other] & uploads[id_]
+            ]
+            labs = stated[id_] or set[str]().union(*(stated[other] for other in same))
             if labs:
                 self._confirmed.add(id_)
             self._labs[id_] = labs or self._evident_labs(id_, same)
         self._entries = {
-            id_: {(attempt.id, seen.label.entry) for attempt, seen in files}
+            id_: {(attempt.id, sighting.label.entry) for attempt, sighting in files}
             for id_, files in self._files.items()
         }
         self._rivals = {
@@ -89,27 +94,31 @@ class Assignments:
 
     def accepted(self, attempt: Attempt) -> tuple[Sighting, ...]:
         """Return the sightings of an attempt in its own lab's assignment."""
-        return tuple(it for it in attempt.sightings if self._is_accepted(attempt, it))
+        return tuple(
+            sighting
+            for sighting in attempt.sightings
+            if self._is_accepted(attempt, sighting)
+        )
 
     def questions_on(self, attempts: Iterable[Attempt]) -> list[str]:
-        """Return the questions about downloads of several labs with these attempts."""
-        ids = {it for attempt in attempts for it in self._downloads_of[attempt.id]}
-        return sorted({self._mixed[it] for it in ids if it in self._mixed})
+        """Return the questions about these attempts' downloads that mix labs."""
+        ids = {id_ for attempt in attempts for id_ in self._downloads_of[attempt.id]}
+        return sorted({self._mixed[id_] for id_ in ids if id_ in self._mixed})
 
     def rivalry(self, counts: Attempt, others: Iterable[Attempt]) -> str:
-        """Return a question if an attempt replaces one of maybe another assignment."""
-        ours = {seen.download for seen in counts.sightings}
+        """Return a question if the attempt may replace another assignment's attempt."""
+        ours = {sighting.download for sighting in counts.sightings}
         theirs = {
-            seen.download
-            for one in others
-            if one.content != counts.content
-            for seen in one.sightings
+            sighting.download
+            for attempt in others
+            if attempt.content != counts.content
+            for sighting in attempt.sightings
         }
         questions = [
-            self._rivals.get(frozenset((one, other)), "")
-            for one in ours
+            self._rivals.get(frozenset((download, other)), "")
+            for download in ours
             for other in theirs
-            if not self._old.replaced(one, other)
+            if not self._old.replaced(download, other)
         ]
         return max(questions, default="")
 
@@ -121,12 +130,12 @@ class Assignments:
         return attempt.lab in self._labs[seen.download]
 
     def _stated_labs(self, id_: str) -> set[str]:
-        """Return the labs that the teacher named, or that the settings tie it to."""
+        """Return a download's labs, as the teacher named them or the settings imply."""
         if named := self.downloads[id_].labs:
             return {*named}
-        labels = {seen.label for _, seen in self._files[id_]}
-        labs = {it for label in labels for it in self.register.assignments(label)}
-        blackboard_titles = {it for label in labels for it in titles(label)}
+        labels = {sighting.label for _, sighting in self._files[id_]}
+        labs = {slug for label in labels for slug in self.register.assignments(label)}
+        blackboard_titles = {title for label in labels for title in titles(label)}
         for slug, lab in self.settings.labs.items():
             column = COLUMNS["Blackboard"].fullmatch(lab.grade_column)
             title = plain_word(column["name"] if column else lab.grade_column)
@@ -136,23 +145,25 @@ class Assignments:
 
     def _evident_labs(self, id_: str, same: list[str]) -> set[str]:
         """Return the only lab in an assignment's downloads; else note a question."""
-        if any(it in self._old for it in same):
+        if any(other in self._old for other in same):
             return self._old.labs(same)
-        downloads = (self.downloads[it] for it in same)
-        fullest = max(downloads, key=lambda it: (len(it.holds), it.name))
+        downloads = (self.downloads[other] for other in same)
+        fullest = max(
+            downloads, key=lambda download: (len(download.holds), download.name)
+        )
         if len(fullest.holds) == 1:
             return {*fullest.holds}
         self._mixed[id_] = MIXED.format(fullest.name, " and ".join(fullest.holds))
         return set()
 
     def _uploads(self, id_: str) -> set[tuple[str, str]]:
-        """Return a download's uploads whose names hold for one assignment only."""
+        """Return a download's uploads whose names are specific to one assignment."""
         return {
-            (attempt.id, seen.label.entry)
-            for attempt, seen in self._files[id_]
-            if seen.label.platform != "ilias"
-            if seen.label.platform != "moodle"
-            or not self.register.is_group(seen.label, attempt.lab)
+            (attempt.id, sighting.label.entry)
+            for attempt, sighting in self._files[id_]
+            if sighting.label.platform != "ilias"
+            if sighting.label.platform != "moodle"
+            or not self.register.is_group(sighting.label, attempt.lab)
         }
 
     def _rivalry(self, one: str, other: str) -> str:
@@ -161,11 +172,13 @@ class Assignments:
         if not labs or {one, other} <= self._confirmed:
             return ""
         ours, theirs = self._entries[one], self._entries[other]
-        if any(ours & it and theirs & it for it in self._entries.values()):
+        if any(
+            ours & entries and theirs & entries for entries in self._entries.values()
+        ):
             return ""  # they share an upload, or a third download has one of each
         if not _are_unrelated(self._files[one], self._files[other]):
             return ""
-        names = sorted(self.downloads[it].name for it in (one, other))
+        names = sorted(self.downloads[id_].name for id_ in (one, other))
         return RIVALS.format(*names, " and ".join(sorted(labs)))
 
 
@@ -183,7 +196,7 @@ def _are_unrelated(*downloads: list[tuple[Attempt, Sighting]]) -> bool:
     """
 
     def age(files: list[tuple[Attempt, Sighting]]) -> tuple[int, str]:
-        return max((upload_number(seen), seen.dated) for _, seen in files)
+        return max((upload_number(sighting), sighting.dated) for _, sighting in files)
 
     earlier, later = sorted(downloads, key=age)
     first, second = earlier[0][1].label, later[0][1].label
@@ -197,4 +210,8 @@ def _are_unrelated(*downloads: list[tuple[Attempt, Sighting]]) -> bool:
 
 
 def _submitters(files: list[tuple[Attempt, Sighting]]) -> set[object]:
-    return {it for _, seen in files for it in seen.label.people or [seen.label.name]}
+    return {
+        submitter
+        for _, sighting in files
+        for submitter in sighting.label.people or [sighting.label.name]
+    }

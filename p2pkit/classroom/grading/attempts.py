@@ -73,24 +73,27 @@ class Attempt(msgspec.Struct, frozen=True):
 
 
 def download_id(files: Iterable[tuple[Attempt, Sighting]]) -> str:
-    """Return a hash of what a download holds; a copy of it has the same."""
-    entries = {(seen.label.entry, seen.dated, it.lab, it.content) for it, seen in files}
+    """Return a hash of a download's contents; its copies have the same hash."""
+    entries = {
+        (sighting.label.entry, sighting.dated, attempt.lab, attempt.content)
+        for attempt, sighting in files
+    }
     return digest(ascii(sorted(entries)).encode())[:12]
 
 
 def merged(old: Attempt | None, new: Attempt) -> Attempt:
-    """Return an attempt with the sightings of both; it keeps its students."""
+    """Merge the sightings of two attempts, keeping the old one's students if any."""
     if old is None:
         return new
     first = new.sightings[0]  # a migrated sighting has no file date
-    found = {
+    file_fields = {
         "file_time": first.file_time,
         "is_zipped": first.is_zipped,
         "path": str(new.path),
         "dated": first.dated,
     }
     known = [
-        sighting if sighting.path else structs.replace(sighting, **found)
+        sighting if sighting.path else structs.replace(sighting, **file_fields)
         for sighting in old.sightings
     ]
     sightings = tuple(sorted({*known, *new.sightings}))
@@ -104,13 +107,20 @@ def ignored_ids(attempts: Sequence[Attempt], settings: Settings) -> set[str]:
     """
 
     def uploads(one: Attempt) -> set[tuple[Any, ...]]:
-        labels = [seen.label for seen in one.sightings]
-        found = {(it.platform, it.attempt or it.number) for it in labels if it.number}
-        return {(one.lab, one.content, *it) for it in found}
+        labels = [sighting.label for sighting in one.sightings]
+        numbers = {
+            (label.platform, label.attempt or label.number)
+            for label in labels
+            if label.number
+        }
+        return {(one.lab, one.content, *number) for number in numbers}
 
-    marked = {it for it, mark in settings.attempts.items() if mark == "ignore"}
+    marked = {id_ for id_, mark in settings.attempts.items() if mark == "ignore"}
     known = {
-        it for attempt in attempts if attempt.id in marked for it in uploads(attempt)
+        upload
+        for attempt in attempts
+        if attempt.id in marked
+        for upload in uploads(attempt)
     }
     others = [attempt for attempt in attempts if attempt.id not in settings.attempts]
-    return marked | {one.id for one in others if uploads(one) & known}
+    return marked | {attempt.id for attempt in others if uploads(attempt) & known}

@@ -122,9 +122,9 @@ def _processors() -> list[int]:
     """Return the usable processors, rotated so that concurrent batches spread out."""
     if not hasattr(os, "sched_getaffinity"):
         return []
-    found = sorted(os.sched_getaffinity(0))
-    first = os.getpid() % len(found)
-    return found[first:] + found[:first]
+    processors = sorted(os.sched_getaffinity(0))
+    first = os.getpid() % len(processors)
+    return processors[first:] + processors[:first]
 
 
 @contextmanager
@@ -173,7 +173,7 @@ class Batch:
         Raises `LabError` before the first if a lab's source does not fit its checks.
         """
         # An invalid lab would crash each process and replace the stored results.
-        for task in {it.submission.slug: it for it in self.todo}.values():
+        for task in {task.submission.slug: task for task in self.todo}.values():
             Grader(Course(task.course), task.submission.slug, task.policy)
         with _interrupt_socket() as self._interrupt:
             try:
@@ -194,7 +194,7 @@ class Batch:
                 continue
             on_begin(task.submission)
             taken = Counter(job.processor for job in self._running.values())
-            processor = min(self._processors, key=lambda one: taken[one], default=None)
+            processor = min(self._processors, key=lambda cpu: taken[cpu], default=None)
             process = self._context.Process(target=grade, args=(task, processor))
             with undebugged_children(), _safe_path(), ExitStack() as stack:
                 resource_tracker.ensure_running()  # first, as it unblocks SIGINT

@@ -61,8 +61,8 @@ class Bindings:
         """Return the rows of a grade that apply, and those that do not."""
         applied = []
         lapsed = []
-        for at, row in enumerate(self.rows.get(key, ())):
-            if lapse := self._lapse(key, at, is_ungradable=is_ungradable):
+        for index, row in enumerate(self.rows.get(key, ())):
+            if lapse := self._lapse(key, index, is_ungradable=is_ungradable):
                 lapsed.append(lapse)
             else:
                 applied.append(row)
@@ -75,8 +75,8 @@ class Bindings:
         history = self.chooser.histories.get(key)
         if history is None:
             return
-        lapsed = [one.row for one in grade.lapsed]
-        rows = [it for it in self.rows.get(key, ()) if it not in lapsed]
+        lapsed = [lapse.row for lapse in grade.lapsed]
+        rows = [row for row in self.rows.get(key, ()) if row not in lapsed]
         for row in rows:
             if self._passed_to_resubmission(row, key):
                 yield (
@@ -89,7 +89,7 @@ class Bindings:
                     f"the override ({row}) applies to a file that was replaced and "
                     "submitted again; remove it, or set its attempt to all"
                 )
-        finals = [it for it in rows if it.is_final]
+        finals = [row for row in rows if row.is_final]
         if len(finals) == 1:
             (row,) = finals
             if not (row.attempt or self.made_for[row.key(*key)]):
@@ -117,10 +117,15 @@ class Bindings:
         if not counts:
             return False
         work = self._work_of_team(key)
-        uploads = [it for one in work for it in self.chooser.uploads[one.id]]
-        same = [it for it in uploads if it.attempt.content == counts.content]
+        uploads = [
+            upload for attempt in work for upload in self.chooser.uploads[attempt.id]
+        ]
+        same = [
+            upload for upload in uploads if upload.attempt.content == counts.content
+        ]
         return any(
-            any(it.precedes(other) for it in same) and any(map(other.precedes, same))
+            any(upload.precedes(other) for upload in same)
+            and any(map(other.precedes, same))
             for other in uploads
             if other not in same
         )
@@ -142,7 +147,11 @@ class Bindings:
         if other := self._other_attempt(row, key):
             # Of the rows for one value, only the last can be moved, and only if no
             # row is for this attempt already.
-            current = [one for one in rows if not self._other_attempt(one, key)]
+            current = [
+                candidate
+                for candidate in rows
+                if not self._other_attempt(candidate, key)
+            ]
             if any(map(row.clashes, [*rows[at + 1 :], *current])):
                 why = f"is for {other}, and another row sets the same value"
                 return Lapse(row, why)
@@ -183,7 +192,9 @@ class Bindings:
 
         unsettled = self.chooser.unsettled
         in_order = sorted(attempts, key=age)
-        return [one.content for one in in_order if one.id not in unsettled][:1]
+        return [attempt.content for attempt in in_order if attempt.id not in unsettled][
+            :1
+        ]
 
     def _history(self, key: Key) -> History:
         return self.chooser.histories.get(key, NO_HISTORY)

@@ -153,29 +153,31 @@ class Chooser:
         return self._spellings.setdefault(student.casefold(), student)
 
     def last_date(self) -> float:
-        """Return the latest date that a download gave, as Unix time: it has passed.
+        """Return the latest date in any download, as a Unix time known to be past.
 
         A file's date may come from a student's clock, so one in the future is ignored.
         """
-        seen = [one for attempt in self.paired for one in attempt.sightings]
-        dates = [unix_time(one.dated, self.settings) for one in seen]
-        times = [unix_time(one.when, self.settings) for one in seen]
-        return max([0.0, *times, *(one for one in dates if one <= time.time())])
+        sightings = [
+            sighting for attempt in self.paired for sighting in attempt.sightings
+        ]
+        dates = [unix_time(sighting.dated, self.settings) for sighting in sightings]
+        times = [unix_time(sighting.when, self.settings) for sighting in sightings]
+        return max([0.0, *times, *(date for date in dates if date <= time.time())])
 
     def unread(self) -> set[tuple[str, str]]:
         """Return the students and labs with a time in the worksheet, but no attempt."""
         # A worksheet that gives no attempt a time may be another assignment's.
         labs = {
-            one.lab
-            for one in self.paired
-            if self.register.time_of(one.label, one.students, one.lab)
-            and self.assignments.accepted(one)
+            attempt.lab
+            for attempt in self.paired
+            if self.register.time_of(attempt.label, attempt.students, attempt.lab)
+            and self.assignments.accepted(attempt)
         }
         listed: set[tuple[str, str]] = set()
         for lab in labs:
-            labels = (it.label for it in self.paired if it.lab == lab)
+            labels = (attempt.label for attempt in self.paired if attempt.lab == lab)
             others = self.register.other_submitters(labels, lab)
-            listed |= {(self.spelling(it), lab) for it in others}
+            listed |= {(self.spelling(student), lab) for student in others}
         return listed - {*self._groups, *self.ignored}
 
     def _find_uploads(self) -> None:
@@ -193,7 +195,9 @@ class Chooser:
             else:
                 paired = attempts
                 uploads = [
-                    it for one in paired for it in named_uploads(one, self.settings)
+                    upload
+                    for attempt in paired
+                    for upload in named_uploads(attempt, self.settings)
                 ]
             self.paired += paired
             for upload in uploads:
@@ -217,28 +221,34 @@ class Chooser:
 
     def _pool(self, group: list[Attempt]) -> _Pool:
         """Select the attempts that compete: the marked ones, if there are any."""
-        # Release 0.1.0 stored no labels, so its files return with one.
-        labeled = {one.content for one in group if one.label.text}
-        group = [one for one in group if one.label.text or one.content not in labeled]
-        if marked := [one for one in group if one.id in self.settings.attempts]:
+        # Release 0.1.0 stored no labels, so its files reappear as labeled attempts.
+        labeled = {attempt.content for attempt in group if attempt.label.text}
+        group = [
+            attempt
+            for attempt in group
+            if attempt.label.text or attempt.content not in labeled
+        ]
+        if marked := [
+            attempt for attempt in group if attempt.id in self.settings.attempts
+        ]:
             return _Pool(group, marked, _own_first(marked), is_marked=True)
         if questions := self.assignments.questions_on(group):
             return _Pool(group, group, group, questions=questions)
-        accepted = [one for one in group if self.assignments.accepted(one)]
+        accepted = [attempt for attempt in group if self.assignments.accepted(attempt)]
         return _Pool(group, accepted, self._comparable(accepted))
 
     def _add(self, student: str, slug: str, pool: _Pool) -> None:
         """Record a student's history, and the attempts that count for no student."""
-        for one in pool.attempts:
-            if one not in pool.eligible and not pool.is_marked:
-                self.left_out[one.id] = LEFT_OUT.format(one.id)
+        for attempt in pool.attempts:
+            if attempt not in pool.eligible and not pool.is_marked:
+                self.left_out[attempt.id] = LEFT_OUT.format(attempt.id)
         if pool.questions:
             self.open_labs.add(slug)
             history = _undecided(pool, pool.competing, *pool.questions)
             self.histories[student, slug] = history
         elif _are_namesakes(pool.competing):
-            for one in pool.competing:
-                self._unassign(one, f"several different submitters match {student}")
+            for attempt in pool.competing:
+                self._unassign(attempt, f"several different submitters match {student}")
         elif pool.competing:
             self.histories[student, slug] = self._history(student, pool)
 
@@ -287,30 +297,32 @@ class Chooser:
         yield from _regroupings(pool.eligible)
 
     def _comparable(self, attempts: list[Attempt]) -> list[Attempt]:
-        """Return the attempts of which the latest counts, if none is marked."""
+        """Return the attempts to compare by time when none is marked."""
         # Gradescope exports only the active submission, which may be an earlier one.
         newest = max(map(self._export_date, attempts), default=0.0)
         return _own_first(
             [  # a migrated one has no export date, only its own time
-                one
-                for one in _highest(attempts, self._export_date)
-                if self._export_date(one)
-                or not one.label.people
-                or unix_time(one.sightings[0].when, self.settings) >= newest
+                attempt
+                for attempt in _highest(attempts, self._export_date)
+                if self._export_date(attempt)
+                or not attempt.label.people
+                or unix_time(attempt.sightings[0].when, self.settings) >= newest
             ]
         )
 
     def _latest(self, attempts: list[Attempt]) -> list[Attempt]:
         """Return the attempts that may be the latest."""
         uploads = self._unsurpassed(attempts)
-        if _have_different_files(it.attempt for it in uploads):
+        if _have_different_files(upload.attempt for upload in uploads):
             uploads = _newest_files(uploads)
-        return [it.attempt for it in uploads]
+        return [upload.attempt for upload in uploads]
 
     def _unsurpassed(self, attempts: list[Attempt]) -> list[Upload]:
-        """Return the attempts' last uploads that no time or number shows to be old."""
+        """Return each attempt's last upload, unless superseded by time or number."""
         lasts = [*map(self._last, attempts)]
-        return [one for one in lasts if not any(map(one.precedes, lasts))] or lasts
+        return [
+            upload for upload in lasts if not any(map(upload.precedes, lasts))
+        ] or lasts
 
     def _why_undecided(self, pool: _Pool, candidates: list[Attempt]) -> str:
         if pool.is_marked:
@@ -331,16 +343,16 @@ class Chooser:
         them that were compared by time.
         """
         last = self._last(counts)
-        others = [one for one in accepted if one.content != counts.content]
-        rivals = [one for one in others if one in compared]
+        others = [attempt for attempt in accepted if attempt.content != counts.content]
+        rivals = [attempt for attempt in others if attempt in compared]
         if any(
-            (last.time and last.precedes(self._last(one)))
-            or (one not in compared and self._latest([one, counts]) != [counts])
-            for one in others
+            (last.time and last.precedes(self._last(attempt)))
+            or (attempt not in compared and self._latest([attempt, counts]) != [counts])
+            for attempt in others
         ):
             yield "an earlier attempt counts, as the student's own or the active one"
         yield from self._assumed_order(counts, compared, rivals)
-        if any({*one.students} != {*counts.students} for one in compared):
+        if any({*attempt.students} != {*counts.students} for attempt in compared):
             yield "the student is in several teams, and the latest attempt counts"
         exported = self._export_date(counts)
         if exported and any(map(self._export_date, rivals)):
@@ -353,17 +365,21 @@ class Chooser:
         self, counts: Attempt, compared: list[Attempt], rivals: list[Attempt]
     ) -> Iterator[str]:
         last = self._last(counts)
-        if _have_different_files(it.attempt for it in self._unsurpassed(compared)):
+        if _have_different_files(
+            upload.attempt for upload in self._unsurpassed(compared)
+        ):
             yield "submission times are missing or equal, so the newest file counts"
-            for one in rivals:
-                if not self._last(one).time and self._last_seen(one) > last.date:
-                    yield f"{one.id} was seen again later, and may be a resubmission"
+            for rival in rivals:
+                if not self._last(rival).time and self._last_seen(rival) > last.date:
+                    yield f"{rival.id} was seen again later, and may be a resubmission"
         elif rivals and last.time and last.time.earliest == -inf:
             yield "no worksheet has its time, so the file in the newest download counts"
-        for one in rivals:
-            is_seen_later = self._last_seen(one) > self._last_seen(counts)
-            if is_seen_later and 0 < _number(one) < _number(counts):
-                yield f"{one.id} has a lower upload number, but is in a newer download"
+        for rival in rivals:
+            is_seen_later = self._last_seen(rival) > self._last_seen(counts)
+            if is_seen_later and 0 < _number(rival) < _number(counts):
+                yield (
+                    f"{rival.id} has a lower upload number, but is in a newer download"
+                )
 
     def _evidence(self, student: str, slug: str) -> list[Attempt]:
         """Return a student's attempts at a lab's own assignment, whatever their marks.
@@ -373,18 +389,26 @@ class Chooser:
         key = student, slug
         attempts = [*self._groups.get(key, ()), *self.ignored.get(key, ())]
         attempts.sort(key=self._age)
-        accepted = [one for one in attempts if self.assignments.accepted(one)]
-        numbers = {one.label.text for one in accepted if _is_numbered(one)}
-        return [it for it in attempts if it in accepted or it.label.text in numbers]
+        accepted = [
+            attempt for attempt in attempts if self.assignments.accepted(attempt)
+        ]
+        numbers = {attempt.label.text for attempt in accepted if _is_numbered(attempt)}
+        return [
+            attempt
+            for attempt in attempts
+            if attempt in accepted or attempt.label.text in numbers
+        ]
 
     def _share(self, slug: str, pair: Sequence[str]) -> None:
         """Give a pair's work to each partner who submitted none."""
         histories = self.histories
-        handed = [histories[one, slug] for one in pair if (one, slug) in histories]
+        handed = [
+            histories[student, slug] for student in pair if (student, slug) in histories
+        ]
         if not handed:
             return
         shared = handed[0]._replace(is_own=False)
-        files = {one.counts and one.counts.content for one in handed}
+        files = {history.counts and history.counts.content for history in handed}
         if shared.counts and len(files) > 1:
             shared = shared._replace(doubts=(PARTNERS_DIFFER,))
         for student in pair:
@@ -412,15 +436,17 @@ class Chooser:
         return self.uploads[attempt.id][-1]
 
     def _last_seen(self, attempt: Attempt) -> float:
-        return max(file_date(seen, self.settings) for seen in attempt.sightings)
+        return max(file_date(sighting, self.settings) for sighting in attempt.sightings)
 
     def _uploads(self, attempts: Iterable[Attempt]) -> list[Upload]:
-        return [it for one in attempts for it in self.uploads[one.id]]
+        return [upload for attempt in attempts for upload in self.uploads[attempt.id]]
 
     def _export_date(self, attempt: Attempt) -> float:
         """Return the date of Gradescope's newest export with an attempt; else 0."""
-        dates = [one.dated for one in attempt.sightings if one.label.people]
-        return max((unix_time(one, self.settings) for one in dates), default=0.0)
+        dates = [
+            sighting.dated for sighting in attempt.sightings if sighting.label.people
+        ]
+        return max((unix_time(date, self.settings) for date in dates), default=0.0)
 
 
 def _undecided(pool: _Pool, candidates: list[Attempt], *doubts: str) -> History:
@@ -434,11 +460,11 @@ def _newest_files(uploads: list[Upload]) -> list[Upload]:
     A file that the teacher saved, such as one that a student mailed, arrived at its
     date. A platform's file may have the date of its download, which is only a limit.
     """
-    saved = [one for one in uploads if not one.attempt.label.platform]
-    downloaded = [one for one in uploads if one.attempt.label.platform]
-    if not any(one.attempt.label.platform == "moodle" for one in downloaded):
-        downloaded = _highest(downloaded, lambda it: it.date)
-    saved = _highest(saved, lambda it: it.date)
+    saved = [upload for upload in uploads if not upload.attempt.label.platform]
+    downloaded = [upload for upload in uploads if upload.attempt.label.platform]
+    if not any(upload.attempt.label.platform == "moodle" for upload in downloaded):
+        downloaded = _highest(downloaded, lambda upload: upload.date)
+    saved = _highest(saved, lambda upload: upload.date)
     if not saved:
         return downloaded
 
@@ -447,45 +473,54 @@ def _newest_files(uploads: list[Upload]) -> list[Upload]:
             return upload.time or UNKNOWN
         return Interval(upload.date if upload in saved else -inf, upload.date)
 
-    left = [one for one in uploads if one in saved or one in downloaded]
-    newest = max(arrival(one).earliest for one in left)
-    return [one for one in left if arrival(one).latest >= newest]
+    left = [upload for upload in uploads if upload in saved or upload in downloaded]
+    newest = max(arrival(upload).earliest for upload in left)
+    return [upload for upload in left if arrival(upload).latest >= newest]
 
 
 def _team(counts: Attempt, evidence: list[Attempt]) -> tuple[str, ...]:
-    """Return the students whose due date and parameters hold; empty for one alone."""
+    """Return the team whose due date and parameters apply; empty for solo work."""
     members = counts.students
     # A member's copy of a group's file keeps the group's due date and parameters.
     # A migrated result has no file, so it cannot be graded for another team.
     if counts.is_own and counts.sightings[-1].path:
-        for one in evidence:
-            if not (one.is_own or one.disputed) and one.content == counts.content:
-                members = one.students
+        for attempt in evidence:
+            if (
+                not (attempt.is_own or attempt.disputed)
+                and attempt.content == counts.content
+            ):
+                members = attempt.students
     return tuple(sorted(members)) if len(members) > 1 else ()
 
 
 def _assumed_file(counts: Attempt) -> Iterator[str]:
     sightings = counts.sightings
-    if names := ", ".join(sorted({name for it in sightings for name in it.rivals})):
+    if names := ", ".join(
+        sorted({name for sighting in sightings for name in sighting.rivals})
+    ):
         yield f"{counts.path.name} was chosen by its name over {names}"
-    late = [upload_number(it) for it in sightings if it.label.is_late]
-    unmarked = [upload_number(it) for it in sightings if not it.label.is_late]
+    late = [upload_number(sighting) for sighting in sightings if sighting.label.is_late]
+    unmarked = [
+        upload_number(sighting) for sighting in sightings if not sighting.label.is_late
+    ]
     if late and unmarked and min(late) <= max(unmarked):
         yield "only some downloads mark it LATE, so it is late without late_days"
 
 
 def _regroupings(attempts: list[Attempt]) -> list[str]:
     changed = {
-        REGROUPED.format(" and ".join(one.first_team), " and ".join(one.students))
-        for one in attempts
-        if one.first_team
-        if {*map(key_of, one.first_team)} != {*map(key_of, one.students)}
+        REGROUPED.format(
+            " and ".join(attempt.first_team), " and ".join(attempt.students)
+        )
+        for attempt in attempts
+        if attempt.first_team
+        if {*map(key_of, attempt.first_team)} != {*map(key_of, attempt.students)}
     }
     return sorted(changed)
 
 
 def _have_different_files(attempts: Iterable[Attempt]) -> bool:
-    return len({one.content for one in attempts}) > 1
+    return len({attempt.content for attempt in attempts}) > 1
 
 
 def _is_numbered(attempt: Attempt) -> bool:
@@ -494,14 +529,14 @@ def _is_numbered(attempt: Attempt) -> bool:
 
 
 def _highest(items: list[T], key: Callable[[T], Any]) -> list[T]:
-    """Drop the items that another one beats; those without a key stay."""
+    """Return the items with the highest key, and those without a key."""
     best = max(filter(None, map(key, items)), default=None)
-    return [one for one in items if not key(one) or key(one) == best]
+    return [item for item in items if not key(item) or key(item) == best]
 
 
 def _own_first(attempts: list[Attempt]) -> list[Attempt]:
     """Return a student's own attempts, or else those of their groups."""
-    return [one for one in attempts if one.is_own] or attempts
+    return [attempt for attempt in attempts if attempt.is_own] or attempts
 
 
 def _number(attempt: Attempt) -> int:
@@ -511,10 +546,10 @@ def _number(attempt: Attempt) -> int:
 def _are_namesakes(attempts: Sequence[Attempt]) -> bool:
     """Return whether one id was inferred for what may be different people."""
     numbers = {
-        (one.label.platform, one.label.number)
-        for one in attempts
-        if one.is_own
-        and not one.is_listed
-        and one.label.platform not in ("", "gradescope", "blackboard")
+        (attempt.label.platform, attempt.label.number)
+        for attempt in attempts
+        if attempt.is_own
+        and not attempt.is_listed
+        and attempt.label.platform not in ("", "gradescope", "blackboard")
     }
     return len(numbers) > len({platform for platform, _ in numbers})

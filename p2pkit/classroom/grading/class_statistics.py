@@ -45,12 +45,12 @@ def of_lab(results: Sequence[Result], slug: str) -> list[Result]:
 
     Raises `LabError` if there are none.
     """
-    found = [result for result in results if result.lab == slug]
-    if not found:
+    lab_results = [result for result in results if result.lab == slug]
+    if not lab_results:
         there = ", ".join(sorted({result.lab for result in results})) or "none at all"
         reason = f"there are no grades of {slug}: there are {there}. Set LAB to one"
         raise LabError(reason)
-    return found
+    return lab_results
 
 
 def sources_of(places: Sequence[str | Path], slug: str) -> dict[str, str]:
@@ -61,12 +61,12 @@ def sources_of(places: Sequence[str | Path], slug: str) -> dict[str, str]:
     """
     sources: dict[str, str] = {}
     for place in places:
-        for one in submissions.found([Path(place)], [slug])[0]:
-            if one.student not in sources:
+        for submission in submissions.found([Path(place)], [slug])[0]:
+            if submission.student not in sources:
                 # The grading report gives the reason
                 with suppress(notebooks.Unreadable):
-                    notebook = notebooks.notebook(notebooks.content(one.path))
-                    sources[one.student] = module_text(export(notebook))
+                    notebook = notebooks.notebook(notebooks.content(submission.path))
+                    sources[submission.student] = module_text(export(notebook))
     return sources
 
 
@@ -120,14 +120,14 @@ def points(results: Sequence[Result]) -> pd.DataFrame:
 
 def by_check(results: Sequence[Result]) -> pd.DataFrame:
     """Return one row per check: the mean score, and the full and zero counts."""
-    found: defaultdict[tuple[str, str], list[CheckResult]] = defaultdict(list)
+    check_results: defaultdict[tuple[str, str], list[CheckResult]] = defaultdict(list)
     for result in results:
         for check in result.checks:
-            found[result.lab, check.id].append(check)
+            check_results[result.lab, check.id].append(check)
     rows = []
-    for (lab, check_id), same in found.items():
+    for (lab, check_id), same in check_results.items():
         check = same[-1]
-        earned = [one.earned for one in same]
+        earned = [outcome.earned for outcome in same]
         rows.append(
             {
                 "lab": lab,
@@ -135,8 +135,8 @@ def by_check(results: Sequence[Result]) -> pd.DataFrame:
                 "what": check.sentence,
                 "points": check.points,
                 "share": sum(earned) / len(earned) / check.points,
-                "all": sum(one >= check.points for one in earned),
-                "none": sum(one <= 0 for one in earned),
+                "all": sum(points >= check.points for points in earned),
+                "none": sum(points <= 0 for points in earned),
             }
         )
     return data_frame(rows)
@@ -157,14 +157,18 @@ def common_failures(results: Sequence[Result], most: int = 10) -> pd.DataFrame:
 
 
 def _failures(result: Result) -> list[tuple[str, str]]:
-    found = []
+    failures = []
     for check in result.checks:
         if check.earned >= check.points or check.is_skipped or check.group == WRITTEN:
             continue
         verdicts = [case.verdict for case in check.cases]
         findings = [finding for verdict in verdicts for finding in verdict.findings]
         claims = [finding.claim for finding in findings if not finding.holds]
-        stopped = [f"not examined: {one.stopped}" for one in verdicts if one.stopped]
+        stopped = [
+            f"not examined: {verdict.stopped}"
+            for verdict in verdicts
+            if verdict.stopped
+        ]
         whats = claims or stopped or [check.sentence]
-        found += [(check.id, what) for what in whats]
-    return found
+        failures += [(check.id, what) for what in whats]
+    return failures

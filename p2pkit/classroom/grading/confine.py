@@ -156,10 +156,12 @@ def _readable_paths() -> list[Path]:
     """
     prefixes = sys.prefix, sys.base_prefix, sys.exec_prefix, sys.executable
     paths = [_PACKAGE, *map(Path, [*SYSTEM_DIRS, *prefixes])]
-    paths += [one for one in map(Path, sys.path) if one.name in _PIP_FOLDERS]
+    paths += [path for path in map(Path, sys.path) if path.name in _PIP_FOLDERS]
     for folder in os.environ.get("LD_LIBRARY_PATH", "").split(os.pathsep):
-        found = (Path(folder, one) for one in glob.glob("lib*.so*", root_dir=folder))
-        paths += filter(os.path.isfile, found)
+        libraries = (
+            Path(folder, name) for name in glob.glob("lib*.so*", root_dir=folder)
+        )
+        paths += filter(os.path.isfile, libraries)
     return paths
 
 
@@ -235,7 +237,7 @@ def restrict_paths(
     `PR_SET_NO_NEW_PRIVS`.
     """
     abi = landlock_version()
-    every = ALL_ACCESS[max(one for one in ALL_ACCESS if one <= abi)]
+    every = ALL_ACCESS[max(version for version in ALL_ACCESS if version <= abi)]
     attribute = struct.pack("QQQ", every, 0, SCOPES)
     size = 8 if abi < 4 else 16 if abi < 6 else 24
     ruleset = _syscall(CREATE, attribute, size, 0)

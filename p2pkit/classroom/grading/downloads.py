@@ -68,9 +68,9 @@ class Files:
             try:
                 folder = self._unpacked(path, max_bytes) if is_archive(path) else path
                 self._listed[path] = sorted(
-                    one
-                    for one in folder.iterdir()
-                    if not _is_hidden(one) and not self.leaves_out(one)
+                    child
+                    for child in folder.iterdir()
+                    if not _is_hidden(child) and not self.leaves_out(child)
                 )
             except READ_ERRORS as error:
                 why = getattr(error, "strerror", None) or error
@@ -81,12 +81,12 @@ class Files:
         """Yield the files of one submission; nested archives are not unpacked."""
         todo = [(path, True)]
         while todo:
-            one, may_unpack = todo.pop()
-            if is_folder(one) or (may_unpack and is_archive(one)):
-                inner = reversed(self.entries(one, MAX_STUDENT_BYTES))
-                todo += [(each, may_unpack and is_folder(one)) for each in inner]
+            current, may_unpack = todo.pop()
+            if is_folder(current) or (may_unpack and is_archive(current)):
+                inner = reversed(self.entries(current, MAX_STUDENT_BYTES))
+                todo += [(child, may_unpack and is_folder(current)) for child in inner]
             else:
-                yield one
+                yield current
 
     def is_unpacked(self, path: Path) -> bool:
         """Return whether a file came out of an archive."""
@@ -110,13 +110,13 @@ class Files:
         folder = self.unpack_into / f"{archive.stem[:40]}-{unique}"
         shutil.rmtree(folder, ignore_errors=True)  # left by an earlier run
         with zipfile.ZipFile(archive) as file:
-            members = [one for one in file.infolist() if not one.is_dir()]
+            members = [member for member in file.infolist() if not member.is_dir()]
             # p2pkit writes no dates, so a dated member is a student's addition.
-            is_undated = all(one.date_time[0] == 1980 for one in members)
+            is_undated = all(member.date_time[0] == 1980 for member in members)
             if file.comment == OUTGOING and is_undated:
                 reason = "p2pkit wrote it for students; grade the platform's download"
                 raise ValueError(reason)
-            size = sum(one.file_size for one in members if _is_wanted(one))
+            size = sum(member.file_size for member in members if _is_wanted(member))
             if len(members) > MAX_FILES or size > max_bytes:
                 reason = f"it holds over {MAX_FILES:,} files or {max_bytes >> 20:,} MiB"
                 raise ValueError(reason)
@@ -167,7 +167,9 @@ def _extract(file: zipfile.ZipFile, member: zipfile.ZipInfo, folder: Path) -> No
             name = name.encode("cp437").decode("utf-8")
     if "/" not in name and member.create_system == 0:  # written by Windows PowerShell
         name = name.replace("\\", "/")
-    path = folder.joinpath(*(one for one in name.split("/") if one not in ("", "..")))
+    path = folder.joinpath(
+        *(part for part in name.split("/") if part not in ("", ".."))
+    )
     path.parent.mkdir(parents=True, exist_ok=True)
     # Read it first: a damaged member must leave no file that could pass for an attempt.
     with file.open(member) if _is_wanted(member) else BytesIO() as source:

@@ -106,7 +106,9 @@ def _graded_rows(grades: Sequence[Grade], sheet: Roster, notes: list[str]) -> _R
     """Pair each grade that has points with its student's row of the table."""
     slug = grades[0].result.lab
     students = {student.id: student for student in sheet.students}
-    graded = {one.result.student: one for one in grades if not one.result.refused}
+    graded = {
+        grade.result.student: grade for grade in grades if not grade.result.refused
+    }
     if absent := [id_ for id_ in graded if id_ not in students]:
         notes.append(f"import/{slug}.csv lacks {', '.join(absent)}: not in the table")
     return [(students[id_], grade) for id_, grade in graded.items() if id_ in students]
@@ -145,8 +147,8 @@ def _comment(grade: Grade) -> str:
 
 def _for_canvas(table: Table, maximum: float, slug: str, notes: list[str]) -> Table:
     """Return a table with its maximum, and no column that looks like an assignment."""
-    words = [plain_word(one) for one in table[0][:-1]]
-    kept = [n for n, one in enumerate(words) if one in CANVAS_PEOPLE]
+    words = [plain_word(heading) for heading in table[0][:-1]]
+    kept = [n for n, word in enumerate(words) if word in CANVAS_PEOPLE]
     order = " ".join(words[n] for n in kept)
     form = r"(student|lastname firstname) id ((sisuserid )?sisloginid )?section"
     if not re.fullmatch(form, order):
@@ -246,7 +248,11 @@ def _worksheet_row(
 def _unreadable_date(table: Table) -> str:
     """Return the first date of a grade that Moodle cannot read back, if any."""
     headings, *rows = table
-    dated = [n for n, one in enumerate(headings) if plain_word(one) in MOODLE_MODIFIED]
+    dated = [
+        n
+        for n, heading in enumerate(headings)
+        if plain_word(heading) in MOODLE_MODIFIED
+    ]
     dates = (row[column] for row in rows for column in dated)
     return next((date for date in dates if not ENGLISH_DATE.fullmatch(date)), "")
 
@@ -296,10 +302,10 @@ def _maximum(column: re.Match[str], sheet: Roster, platform: str) -> float | Non
     """Return a column's maximum: Canvas has it in a row, the others in the heading."""
     if platform != "Canvas":
         return _number(column["most"] or "")
-    at = sheet.headings.index(column[0])
+    index = sheet.headings.index(column[0])
     for row in sheet.skipped:
         if plain_word(row[0]) == "pointspossible":
-            return _number(row[at]) if at < len(row) else None
+            return _number(row[index]) if index < len(row) else None
     return None
 
 
@@ -317,7 +323,7 @@ def _number(text: str) -> float | None:
         raise LabError(reason)
     marks = re.findall(r"[.,]", digits)
     point = marks[-1] if marks and marks.count(marks[-1]) == 1 else ""
-    return float(re.sub(r"[.,]", lambda it: "." if it[0] == point else "", digits))
+    return float(re.sub(r"[.,]", lambda mark: "." if mark[0] == point else "", digits))
 
 
 def _scaled(grade: Grade, maximum: float | None) -> str:
@@ -397,9 +403,11 @@ def _feedback_path(grade: Grade, platform: str) -> str:
 
 def _moodle_paths(grades: Sequence[Grade], sheet: Roster) -> dict[str, str]:
     """Return the path of each page, from its submission or else from the worksheet."""
-    folders = {one.id: moodle_folder(sheet, one) for one in sheet.students}
+    folders = {student.id: moodle_folder(sheet, student) for student in sheet.students}
     numbers = _participants(sheet)
-    submitted = {one.entry.label.number for one in grades if one.entry.is_own} - {""}
+    submitted = {grade.entry.label.number for grade in grades if grade.entry.is_own} - {
+        ""
+    }
     is_labs_sheet = not submitted.isdisjoint(numbers)
     paths = {}
     for grade in grades:
@@ -460,9 +468,11 @@ def handout_zip(folder: Path, slugs: Iterable[str], sheet: Roster) -> bytes:
             raise LabError(reason)
         prefix = moodle_folder(sheet, student)
         # Moodle lists files one by one.
-        if prefix and any("/" in one for one in theirs):
+        if prefix and any("/" in name for name in theirs):
             theirs = {"labs.zip": zipped(theirs)}
-        files |= {f"{prefix or student.id}/{name}": one for name, one in theirs.items()}
+        files |= {
+            f"{prefix or student.id}/{name}": data for name, data in theirs.items()
+        }
     return zipped(files, OUTGOING)
 
 

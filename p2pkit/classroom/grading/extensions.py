@@ -50,7 +50,9 @@ def with_extensions(settings: Settings, extensions: Extensions) -> Settings:
     """Return the settings with each extension that ends after a student's due date."""
     labs = dict(settings.labs)
     for slug in labs.keys() & extensions.keys():
-        dates = {it.casefold(): at for it, at in labs[slug].extensions.items()}
+        dates = {
+            student.casefold(): date for student, date in labs[slug].extensions.items()
+        }
         for student, text in extensions[slug].items():
             until = parse_time(date_in(text))
             due = settings.due(slug, [student])

@@ -69,7 +69,9 @@ def page_html(title: str, body: Iterable[str], style: str = "") -> str:
 
 def explanation(grade: Grade) -> list[str]:
     """Return a student's attempts, each penalty and override, and the outcome."""
-    lapsed = [f"not applied: the override ({it.row}) {it.why}" for it in grade.lapsed]
+    lapsed = [
+        f"not applied: the override ({lapse.row}) {lapse.why}" for lapse in grade.lapsed
+    ]
     return [*grade.attempts, *_grade_steps(grade), *lapsed, _total(grade.result)]
 
 
@@ -90,11 +92,11 @@ def _lost_points(checks: Sequence[CheckResult]) -> Iterator[str]:
         for check in checks
         if check.earned < check.points and check.group != WRITTEN
     ]
-    for one in lost:
-        if not one.is_skipped:
-            why = f" ({'; '.join(one.failures[:3])})" if one.failures else ""
-            yield f"Check {one.id}: {one.earned:g} of {one.points:g}{why}"
-    if skipped := [one.id for one in lost if one.is_skipped]:
+    for check in lost:
+        if not check.is_skipped:
+            why = f" ({'; '.join(check.failures[:3])})" if check.failures else ""
+            yield f"Check {check.id}: {check.earned:g} of {check.points:g}{why}"
+    if skipped := [check.id for check in lost if check.is_skipped]:
         yield f"not run, since an earlier check earned nothing: {', '.join(skipped)}"
 
 
@@ -128,10 +130,11 @@ def _result_html(
     if visible is not None:
         yield "<h2>Your notebook, run from top to bottom</h2>"
         yield from _run_html(visible, len(lab.checks))
-    for one in (it for it in result.checks if it.group != WRITTEN):
-        yield f'<h2 id="check-{escape(one.id)}">Check {escape(one.id)}</h2>'
-        if any(it.id == one.id for it in lab):  # the lab may have changed since
-            yield from _check_html(lab[one.id], one)
+    for graded in (check for check in result.checks if check.group != WRITTEN):
+        yield f'<h2 id="check-{escape(graded.id)}">Check {escape(graded.id)}</h2>'
+        # The lab may have changed since it was graded.
+        if any(check.id == graded.id for check in lab):
+            yield from _check_html(lab[graded.id], graded)
 
 
 def _table(checks: Sequence[CheckResult], pending: Sequence[str]) -> str:
@@ -166,7 +169,7 @@ def _check_html(check: Check, result: CheckResult) -> Iterator[str]:
             points = round(result.points * case.verdict.share, 2)
             yield verdict_html(check, _limit_pictures(case.verdict), points)
     if len(result.cases) > 1:
-        points = earned(result.points, *(one.verdict for one in result.cases))
+        points = earned(result.points, *(case.verdict for case in result.cases))
         yield (
             "<p>The weaker of the visible and the hidden case counts: "
             f"<b>{points:g} of {result.points:g} points</b>.</p>"
@@ -185,11 +188,12 @@ def _hidden_html(case: CaseResult) -> str:
     parts = [f"<p>Hidden case, {how}: {verdict.share:.0%} passed.</p>"]
     if verdict.stopped:
         parts.append("<p>Your code raised an error or was stopped in this case.</p>")
-    for one in (it for it in verdict.findings if not it.holds):
-        hint = "" if one.expected == NO_ERROR else one.hint  # else it is a traceback
+    for failure in (finding for finding in verdict.findings if not finding.holds):
+        # The hint of an error is a traceback, which could leak the case.
+        hint = "" if failure.expected == NO_ERROR else failure.hint
         hint = hint and f"<br><small>try: {text_html(hint)}</small>"
-        claim = text_html(one.claim)
-        parts.append(f"<p>&#10007; {one.share:.0%} met: {claim}{hint}</p>")
+        claim = text_html(failure.claim)
+        parts.append(f"<p>&#10007; {failure.share:.0%} met: {claim}{hint}</p>")
     return "\n".join(parts)
 
 
@@ -209,7 +213,9 @@ def _run_html(run: VisibleRun, check_count: int) -> Iterator[str]:
 
 def _cell(note: CellNote) -> str:
     parts = [f"<p><b>{escape(note.title)}</b> {escape(note.problem)}</p>"]
-    parts += [f"<pre>{escape(one)}</pre>" for one in (note.lines, note.printed) if one]
+    parts += [
+        f"<pre>{escape(text)}</pre>" for text in (note.lines, note.printed) if text
+    ]
     return "\n".join(parts)
 
 
@@ -219,7 +225,9 @@ def _list(items: Iterable[str]) -> str:
 
 def _limit_pictures(verdict: Verdict) -> Verdict:
     few = verdict.pictures[:MAX_PICTURES]
-    kept = tuple(one for one in few if _is_within_limits(one) and _can_draw(one))
+    kept = tuple(
+        picture for picture in few if _is_within_limits(picture) and _can_draw(picture)
+    )
     return structs.replace(verdict, pictures=kept)
 
 

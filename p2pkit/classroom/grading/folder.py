@@ -67,8 +67,10 @@ class GradesFolder:
         """Add some downloads to the ledger, with their attempts and remarks."""
         ledger = self.ledger
         home = self.path.resolve().parent
-        earlier = {str(home / it): one for it, one in ledger.index.remarks.items()}
-        unread = {it: [f"{it}: {INTERRUPTED}"] for it in remarks}
+        earlier = {
+            str(home / path): texts for path, texts in ledger.index.remarks.items()
+        }
+        unread = {path: [f"{path}: {INTERRUPTED}"] for path in remarks}
         ids = self.register.roster.ids if self.register.roster else ()
         ledger.save_index(
             overrides=self.bindings.made_for,
@@ -80,9 +82,9 @@ class GradesFolder:
             ledger.add(attempt)
         ledger.save_index(
             remarks={  # relative, since the class folder may move
-                it.removeprefix(f"{home}{os.sep}"): one
-                for it, one in (earlier | remarks).items()
-                if one and Path(it).exists()
+                path.removeprefix(f"{home}{os.sep}"): texts
+                for path, texts in (earlier | remarks).items()
+                if texts and Path(path).exists()
             }
         )
         self._choose(self.bindings.made_for)
@@ -90,23 +92,29 @@ class GradesFolder:
         self.bindings.require_known_attempts()
 
     def _store_choices(self) -> None:
-        """Keep the students, times and pairs that later tables may no longer give."""
+        """Store the students, times and pairs, since later tables may omit them."""
         ledger = self.ledger
-        for one in self.chooser.attempts:
-            if not one.is_listed:  # so that removing its row undoes the assignment
-                ledger.put(one)
-        for one in self.chooser.paired:
-            stored = ledger.attempts[one.id]
-            seen = tuple(sorted({*stored.sightings, *one.sightings}))
-            ledger.put(structs.replace(stored, sightings=seen))
-        graded = {slug for (_, slug), one in self.histories.items() if one.counts}
+        for attempt in self.chooser.attempts:
+            if not attempt.is_listed:  # so that removing its row undoes the assignment
+                ledger.put(attempt)
+        for attempt in self.chooser.paired:
+            stored = ledger.attempts[attempt.id]
+            sightings = tuple(sorted({*stored.sightings, *attempt.sightings}))
+            ledger.put(structs.replace(stored, sightings=sightings))
+        graded = {
+            slug for (_, slug), history in self.histories.items() if history.counts
+        }
         graded |= ledger.index.pairs.keys() & {slug for _, slug in self.histories}
-        pairs = {it: one for it, one in self._pairs().items() if it in graded}
+        pairs = {
+            slug: lab_pairs
+            for slug, lab_pairs in self._pairs().items()
+            if slug in graded
+        }
         ledger.save_index(pairs=pairs, extensions=self.extensions)
 
     def todo(self, named: Sequence[Attempt]) -> Iterator[tuple[Submission, Path]]:
         """Yield the work that is named or has no result, and its results' folder."""
-        ids = {one.id for one in named}
+        ids = {attempt.id for attempt in named}
         slugs = self.course.slugs
         for (student, slug), history in sorted(self.histories.items()):
             counts = history.counts
@@ -146,14 +154,18 @@ class GradesFolder:
         )
         applied, lapsed = self.bindings.split(entry.key, is_ungradable=is_ungradable)
         grade = grade_of(entry, self.settings, applied, self.course.written(slug))
-        team = [self.histories.get((one, slug), history).counts for one in history.team]
+        team = [
+            self.histories.get((member, slug), history).counts
+            for member in history.team
+        ]
         is_groups_file = bool(counts and len(counts.students) > 1)
         attempts = (*history.attempts, *self.chooser.ignored.get((student, slug), ()))
         return structs.replace(
             grade,
             attempts=tuple(self._describe(attempt, history) for attempt in attempts),
             lapsed=tuple(lapsed),
-            is_joint=is_groups_file or len({one.content for one in team if one}) <= 1,
+            is_joint=is_groups_file
+            or len({attempt.content for attempt in team if attempt}) <= 1,
         )
 
     def _entry(self, student: str, slug: str, history: History) -> Entry:
@@ -197,23 +209,32 @@ class GradesFolder:
         if self.register.roster:
             return []
         same: dict[tuple[str, ...], list[Attempt]] = {}
-        for one in (it for each in self.histories.values() for it in each.attempts):
-            platform, _, name, number = one.label[:4]
+        for attempt in (
+            attempt
+            for history in self.histories.values()
+            for attempt in history.attempts
+        ):
+            platform, _, name, number = attempt.label[:4]
             # Names can change, and Moodle's numbers hold for one assignment.
-            keys = [(one.lab, number), (name,)] if platform == "moodle" else [(number,)]
+            keys = (
+                [(attempt.lab, number), (name,)]
+                if platform == "moodle"
+                else [(number,)]
+            )
             if number:
                 for key in keys:
-                    same.setdefault((platform, *key), []).append(one)
+                    same.setdefault((platform, *key), []).append(attempt)
         return sorted(
             {
-                self.chooser.spelling(one.students[0])
+                self.chooser.spelling(attempt.students[0])
                 for group in same.values()
-                for one in group
-                if not one.is_listed
+                for attempt in group
+                if not attempt.is_listed
                 if any(
-                    it.students != one.students
-                    for it in group
-                    if it.lab != one.lab or it.label.number == one.label.number
+                    other.students != attempt.students
+                    for other in group
+                    if other.lab != attempt.lab
+                    or other.label.number == attempt.label.number
                 )
             }
         )
@@ -233,11 +254,15 @@ class GradesFolder:
         return {frozenset(map(self.chooser.spelling, pair)) for pair in pairs}
 
     def team(self, student: str, slug: str) -> set[str]:
-        """Return a student with the partners that their submission would have."""
+        """Return a student and the partners who would share their submission."""
         pairs = self.spelled(self._pairs().get(slug, ()))
         teams = [{*pair} for pair in pairs if student in pair]
-        attempts = (it for it in self.ledger.attempts.values() if it.lab == slug)
-        if self.register.has_groups(slug) or any(it.is_group for it in attempts):
+        attempts = (
+            attempt for attempt in self.ledger.attempts.values() if attempt.lab == slug
+        )
+        if self.register.has_groups(slug) or any(
+            attempt.is_group for attempt in attempts
+        ):
             teams.append(self.register.group_of(student, slug))
         return {student}.union(*teams)
 
@@ -265,8 +290,8 @@ class GradesFolder:
         self.settings = extensions.with_extensions(self._given, self.extensions)
 
     def _extensions(self) -> dict[str, dict[str, str]]:
-        """Return the stored extensions, as today's worksheets change them."""
-        found = dict(self.ledger.index.extensions)
+        """Return the stored extensions, updated from the current worksheets."""
+        by_lab = dict(self.ledger.index.extensions)
         attempts = filter(self.chooser.assignments.accepted, self.chooser.attempts)
         labels = defaultdict(list)
         for attempt in attempts:
@@ -274,9 +299,11 @@ class GradesFolder:
         for slug in labels:
             if sheet := self.register.worksheet(slug, labels[slug]):
                 listed = extensions.listed_in(sheet, slug, self._given)
-                listed = found.get(slug, {}) | listed
-                found[slug] = {it: text for it, text in listed.items() if text}
-        return found
+                listed = by_lab.get(slug, {}) | listed
+                by_lab[slug] = {
+                    student: text for student, text in listed.items() if text
+                }
+        return by_lab
 
     def _describe(self, attempt: Attempt, history: History) -> str:
         counts = attempt == history.counts
@@ -297,11 +324,11 @@ class GradesFolder:
 
     def _uploads(self, attempt: Attempt) -> list[str]:
         """Describe each upload of an attempt's file, if there were several."""
-        found = []
+        descriptions = []
         for upload in self.chooser.uploads[attempt.id]:
             if upload.time and upload.time.earliest > -inf:
-                found.append(upload.time.text(self.settings))
+                descriptions.append(upload.time.text(self.settings))
             elif upload.number:
                 mark = " (LATE)" if upload.is_late else ""
-                found.append(f"as number {upload.number}{mark}")
-        return found if len(found) > 1 else []
+                descriptions.append(f"as number {upload.number}{mark}")
+        return descriptions if len(descriptions) > 1 else []

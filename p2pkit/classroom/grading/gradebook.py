@@ -103,7 +103,7 @@ def grade_of(
     result = _with_checks(result, by_check, steps)
     pending: tuple[str, ...] = ()
     if total is None and not result.refused:
-        pending = tuple(one for one in written if one not in by_check)
+        pending = tuple(check_id for check_id in written if check_id not in by_check)
     if pending:
         why = f"pending: the written answers {', '.join(pending)} have no points yet"
         result = structs.replace(result, refused=why)
@@ -139,8 +139,8 @@ def _comments(rows: Sequence[Override]) -> tuple[str, ...]:
 
 def _with_written(result: Result, written: Mapping[str, float]) -> Result:
     answers = [
-        CheckResult(it, "Graded by hand", WRITTEN, most, 0)
-        for it, most in written.items()
+        CheckResult(check_id, "Graded by hand", WRITTEN, most, 0)
+        for check_id, most in written.items()
     ]
     return structs.replace(
         result,
@@ -180,7 +180,7 @@ def _with_final_rows(
         earned = total
         refused = ""
         steps.append(f"set by the teacher: {total:g} points")
-    if any(one.clashes(other) for one, other in combinations(rows, 2)):
+    if any(row.clashes(other) for row, other in combinations(rows, 2)):
         refused = "two overrides set the same value; remove one of them"
     return structs.replace(result, earned=round(max(0.0, earned), 2), refused=refused)
 

@@ -110,8 +110,10 @@ class Grader:
                 policy.together,
                 policy.allowance,
             )
-            wanted = [it for it in self.lab if not self.only or it.id in self.only]
-            checks = [examiner.check(one) for one in wanted]
+            wanted = [
+                check for check in self.lab if not self.only or check.id in self.only
+            ]
+            checks = [examiner.check(check) for check in wanted]
         notes = list(left.notes)
         if sandbox.trust:
             notes.append("graded with --trust: its code ran without the sandbox")
@@ -143,11 +145,11 @@ class Grader:
         """
         submitted = notebooks.notebook(data)
         if self.policy.personal:
-            given = released(self.source, student, self.policy.secret)
+            handout = released(self.source, student, self.policy.secret)
         else:
             require_generic(submitted)
-            given = released(self.source)
-        left = restored(submitted, given, self.lab.slug)
+            handout = released(self.source)
+        left = restored(submitted, handout, self.lab.slug)
         named, ticket = parse_open_call(submitted)
         if ticket != self.tickets(student).visible:
             note = f"{WRONG_TICKET} (it names {named or 'no student'})"
@@ -232,7 +234,9 @@ class Examiner:
             for name in check.names
             if name not in check.answers
         ):
-            result = max(result, self._check(check, None), key=lambda one: one.earned)
+            result = max(
+                result, self._check(check, None), key=lambda outcome: outcome.earned
+            )
         self._visible[check.id] = result.cases[0].verdict.share
         self._graded[check.id] = min(case.verdict.share for case in result.cases)
         return result
@@ -253,10 +257,12 @@ class Examiner:
         if cases[0].verdict.share > 0:
             if skipped := self.lab._skipped(check, self._graded, 0):
                 cases.append(CaseResult(True, 0, {}, skipped))
-            for one in () if skipped else hidden:
-                case = self.lab.case(check.id, ticket, self.tickets.hidden, one.given)
+            for hidden_case in () if skipped else hidden:
+                case = self.lab.case(
+                    check.id, ticket, self.tickets.hidden, hidden_case.given
+                )
                 cases.append(self._examine(check, case, within, False))
-        points = earned(check.points, *(one.verdict for one in cases))
+        points = earned(check.points, *(case.verdict for case in cases))
         return CheckResult(
             check.id, check.sentence, check.group, check.points, points, tuple(cases)
         )
@@ -352,7 +358,7 @@ def decode_verdict(data: Any, seed: int) -> Verdict:
 def structs_of(lab: Lab) -> tuple[type, ...]:
     """Return the struct classes of a lab, which answers may contain."""
     module = import_module(f"{LABS_PACKAGE}.{lab.slug}")
-    kinds = [one for one in vars(module).values() if isinstance(one, type)]
+    kinds = [member for member in vars(module).values() if isinstance(member, type)]
     return tuple(kind for kind in kinds if issubclass(kind, msgspec.Struct))
 
 
@@ -395,12 +401,12 @@ def _python_files(folder: str, excluded: set[str]) -> Iterator[str]:
     for here, folders, files in os.walk(folder):
         inner = (os.path.join(here, file) for file in sorted(files))
         yield from (
-            one
-            for one in inner
-            if one.endswith(".py") and one.removesuffix(".py") not in excluded
+            path
+            for path in inner
+            if path.endswith(".py") and path.removesuffix(".py") not in excluded
         )
         folders[:] = sorted(
-            one for one in folders if os.path.join(here, one) not in excluded
+            name for name in folders if os.path.join(here, name) not in excluded
         )
 
 
@@ -445,8 +451,8 @@ def dry_run(
         fatal.append(CellNote(culprit.number, culprit.title, f"its process {how}"))
         if len(fatal) >= MAX_FATAL_CELLS:
             why = "it was not run: too many cells before it ended their process"
-            fatal += [CellNote(one.number, one.title, why) for one in left[place:]]
-            kept = [one for one in kept if one in left[:place]]
+            fatal += [CellNote(cell.number, cell.title, why) for cell in left[place:]]
+            kept = [cell for cell in kept if cell in left[:place]]
             break
     else:
         kept = []
@@ -456,8 +462,8 @@ def dry_run(
         _note(report, titles.get(report.cell, f"cell {report.cell}"))
         for report in reports
     ]
-    shown = [one for one in [*notes, *fatal] if one.problem or one.printed]
-    return kept, sorted(shown, key=lambda one: one.cell)
+    shown = [note for note in [*notes, *fatal] if note.problem or note.printed]
+    return kept, sorted(shown, key=lambda note: note.cell)
 
 
 def _run_cells(
@@ -472,7 +478,7 @@ def _run_cells(
     reports = child.reports(len(cells))
     pairs = zip(cells, reports, strict=False)
     kept = [cell for cell, report in pairs if report.raised is None]
-    bad = [one for one in reports if one.raised is not None]
+    bad = [report for report in reports if report.raised is not None]
     rest = cells[len(reports) :]
     if not rest:
         ran = child.reports(len(kept))
@@ -509,10 +515,10 @@ def parse_open_call(notebook: Any) -> tuple[str, str]:
 
     Returns those of the generic notebook if no opening call is found.
     """
-    cells = [one for one in notebook.cells if one.cell_type == "code"]
-    for cell in sorted(cells, key=lambda one: mark_of(one) is None):
-        if found := OPEN_CALL.search(cell.source):
-            return found[1], found[2]
+    cells = [cell for cell in notebook.cells if cell.cell_type == "code"]
+    for cell in sorted(cells, key=lambda cell: mark_of(cell) is None):
+        if match := OPEN_CALL.search(cell.source):
+            return match[1], match[2]
     return "", GENERIC_TICKET
 
 

@@ -172,8 +172,8 @@ class Ledger:
             if fields.sightings[0].fit is not None:
                 old.append((attempt, fields))
         attempts, downloads = upgraded(old)
-        self.attempts |= {one.id: one for one in attempts}
-        self._upgraded = [one.id for one in attempts]
+        self.attempts |= {attempt.id: attempt for attempt in attempts}
+        self._upgraded = [attempt.id for attempt in attempts]
         self.index.downloads = downloads | self.index.downloads
         for id_ in self.index.undecided_times.keys() & self.attempts.keys():
             times = self.index.undecided_times[id_]
@@ -204,15 +204,15 @@ class Ledger:
 
     def _migrate(self, out: Path) -> None:
         """Read ``entries/``, or else ``grades.json``; both are left as they are."""
-        old = [_read(it, OldEntry) for it in sorted(out.glob("entries/*.json"))]
+        old = [_read(file, OldEntry) for file in sorted(out.glob("entries/*.json"))]
         path = out / "grades.json"
         if not (out / "entries").is_dir() and path.is_file():
             table = out / "grades.csv"  # these columns mean that the points are final
             if table.is_file() and b",automatic,late," in table.read_bytes():
                 reason = f"{out / 'entries'} is missing: {RESTORE}"
                 raise LabError(reason)
-            old = [OldEntry(Record("", it)) for it in _read(path, list[Result])]
-        for entry in sorted(old, key=lambda one: one.is_own):
+            old = [OldEntry(Record("", result)) for result in _read(path, list[Result])]
+        for entry in sorted(old, key=lambda entry: entry.is_own):
             attempt = entry.attempt()
             slug = attempt.lab
             name = Submission(path, entry.record.result.student, slug).name

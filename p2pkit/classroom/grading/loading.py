@@ -63,7 +63,7 @@ def code_of_history(history: Sequence[str], lab: Lab) -> tuple[Code, list[str]]:
     replaces earlier definitions too, since the saved notebook no longer has them.
     """
     pieces = {n: code_cell_of(f"In [{n}]", text) for n, text in enumerate(history)}
-    cells = [Cell(n, one.grade_id, one.source) for n, one in pieces.items()]
+    cells = [Cell(n, piece.grade_id, piece.source) for n, piece in pieces.items()]
     program = _program(cells)
     last = {
         name: statement.cell
@@ -94,7 +94,9 @@ def _without_definitions(cells: list[Cell], names: Collection[str]) -> list[Cell
         for statement in program.statements
         if statement.binds.isdisjoint(names)
     ]
-    return [Cell(it.number, it.title, program.text(it.number, kept)) for it in cells]
+    return [
+        Cell(cell.number, cell.title, program.text(cell.number, kept)) for cell in cells
+    ]
 
 
 class CellChooser:

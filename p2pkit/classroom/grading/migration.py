@@ -34,13 +34,13 @@ class OldEntry(msgspec.Struct, frozen=True):
     is_own: bool = True
 
     def attempt(self) -> Attempt:
-        """Return the attempt that it stands for; its file is not known."""
+        """Return the attempt that this entry represents; its file is unknown."""
         result = self.record.result
         when = self.submitted
         if when and self.label.platform != "gradescope":
             when = when.replace(tzinfo=None)  # the platform named no zone
-        seen = Sighting(0.0, str(when or ""), self.label)
-        attempt = Attempt(result.lab, result.content, (seen,), (result.student,))
+        sighting = Sighting(0.0, str(when or ""), self.label)
+        attempt = Attempt(result.lab, result.content, (sighting,), (result.student,))
         if self.is_own:
             return attempt
         team = self.team
@@ -48,7 +48,7 @@ class OldEntry(msgspec.Struct, frozen=True):
 
 
 class OldDecisions:
-    """What version 1 decided about the downloads that it read, which it contains.
+    """Version 1's decisions on the downloads that it read; `in` tests for those.
 
     `files` has the attempts in each download.
     """
@@ -60,7 +60,9 @@ class OldDecisions:
     ) -> None:
         self._files = files
         self._strays = {
-            id_: one.strays for id_, one in downloads.items() if one.strays is not None
+            id_: download.strays
+            for id_, download in downloads.items()
+            if download.strays is not None
         }
 
     def __contains__(self, download: str) -> bool:
@@ -81,13 +83,13 @@ class OldDecisions:
         }
 
     def replaced(self, newer: str, older: str) -> bool:
-        """Return whether it let one download replace another's file.
+        """Return whether version 1 let one download replace another's file.
 
         It refused only on Canvas, for a smaller download or for one after late work.
         """
         if newer not in self or older not in self:
             return False
-        labels = [seen.label for _, seen in self._files[older]]
+        labels = [sighting.label for _, sighting in self._files[older]]
         if labels[0].platform != "canvas":
             return True
         is_smaller = len(self._files[newer]) < len(labels)
@@ -96,8 +98,8 @@ class OldDecisions:
 
 def with_listed_times(attempt: Attempt, times: Iterable[str]) -> Attempt:
     """Add the worksheets' times that version 1 kept apart from the sightings."""
-    seen = {structs.replace(attempt.sightings[-1], when=it) for it in times}
-    sightings = tuple(sorted({*attempt.sightings, *seen}))
+    listed = {structs.replace(attempt.sightings[-1], when=when) for when in times}
+    sightings = tuple(sorted({*attempt.sightings, *listed}))
     return structs.replace(attempt, sightings=sightings)
 
 
@@ -129,67 +131,73 @@ def upgraded(
     sightings: dict[str, set[Sighting]] = defaultdict(set)
     downloaded = []
     for attempt, old in stored:
-        for seen, fields in zip(attempt.sightings, old.sightings, strict=True):
-            if seen.label.platform and (seen.download or fields.submitters):
-                downloaded.append(_Old(attempt, seen, fields))
+        for sighting, fields in zip(attempt.sightings, old.sightings, strict=True):
+            if sighting.label.platform and (sighting.download or fields.submitters):
+                downloaded.append(_Old(attempt, sighting, fields))
             else:
-                sightings[attempt.id].add(structs.replace(seen, download=""))
+                sightings[attempt.id].add(structs.replace(sighting, download=""))
     downloads: dict[str, Download] = {}
     strays = _strays(downloaded)
     for files in _by_download(downloaded):
-        id_ = download_id((it.attempt, it.seen) for it in files)
+        id_ = download_id((file.attempt, file.seen) for file in files)
         time_s = _time_s(files)
         if id_ in downloads:  # a copy
             time_s = min(time_s, downloads[id_].time_s)
         downloads[id_] = Download(
             _name(files[0].seen),
             time_s,
-            holds=tuple(sorted({it.attempt.lab for it in files})),
-            strays=tuple(sorted({it.attempt.id for it in files if it in strays})),
+            holds=tuple(sorted({file.attempt.lab for file in files})),
+            strays=tuple(sorted({file.attempt.id for file in files if file in strays})),
         )
-        for attempt, seen, fields in files:
-            saved_s = NO_DATE_S if fields.is_stale else seen.worksheet_s
+        for attempt, sighting, fields in files:
+            saved_s = NO_DATE_S if fields.is_stale else sighting.worksheet_s
             sightings[attempt.id].add(
-                structs.replace(seen, download=id_, worksheet_s=saved_s)
+                structs.replace(sighting, download=id_, worksheet_s=saved_s)
             )
     attempts = [
-        structs.replace(it, sightings=tuple(sorted(sightings[it.id])))
-        for it, _ in stored
+        structs.replace(attempt, sightings=tuple(sorted(sightings[attempt.id])))
+        for attempt, _ in stored
     ]
     return attempts, downloads
 
 
 def _by_download(sightings: list[_Old]) -> Iterator[list[_Old]]:
-    """Group sightings by download; its hash was only that of the names in it."""
+    """Group sightings by download; version 1 hashed only a download's file names."""
     by_names = defaultdict(list)
     for sighting in sightings:
         by_names[sighting.seen.download, sighting.fields.download_s].append(sighting)
     for files in by_names.values():
-        entries = {(it.attempt.lab, it.seen.label.entry) for it in files}
-        dated = {(it.attempt.lab, it.seen.label.entry, it.seen.dated) for it in files}
+        entries = {(file.attempt.lab, file.seen.label.entry) for file in files}
+        dated = {
+            (file.attempt.lab, file.seen.label.entry, file.seen.dated) for file in files
+        }
         if len(dated) == len(entries):
             yield files
             continue
-        for date in sorted({it.seen.dated for it in files}):
-            yield [it for it in files if it.seen.dated == date]
+        for date in sorted({file.seen.dated for file in files}):
+            yield [file for file in files if file.seen.dated == date]
 
 
 def _time_s(files: list[_Old]) -> float:
-    """Return the latest time at which version 1 took a download to have been made."""
-    date = max(unix_time(it.seen.dated, Settings(timezone="UTC")) for it in files)
+    """Return version 1's upper bound on the time when a download was made."""
+    date = max(unix_time(file.seen.dated, Settings(timezone="UTC")) for file in files)
     zip_s = files[0].fields.download_s
     if date < NO_DATE_S:
-        return zip_s or max(it.seen.worksheet_s or it.seen.file_time for it in files)
+        return zip_s or max(
+            file.seen.worksheet_s or file.seen.file_time for file in files
+        )
     # An unpacked download had the date of the worksheet that was saved with it.
-    saved = [it.seen.worksheet_s for it in files if it.seen.worksheet_s >= date - 60]
+    saved = [
+        file.seen.worksheet_s for file in files if file.seen.worksheet_s >= date - 60
+    ]
     return min(date + MAX_ZONE_OFFSET_S, zip_s or min(saved, default=inf))
 
 
 def _strays(sightings: list[_Old]) -> set[_Old]:
-    """Return the sightings that version 1 took for another assignment's.
+    """Return the sightings that version 1 attributed to another assignment.
 
-    An upload had the vote of the fullest download with it. A tie counted only for a
-    submitter without a better attempt.
+    The download with the most submitters decided for each upload in it. A tie counted
+    only for a submitter without a better attempt.
     """
 
     def upload(one: _Old) -> tuple[str, str, str]:
@@ -200,20 +208,28 @@ def _strays(sightings: list[_Old]) -> set[_Old]:
         return one.attempt.id, one.seen.label.entry, one.seen.dated if is_reused else ""
 
     votes = defaultdict(list)
-    for one in sightings:
-        votes[upload(one)].append((one.fields.submitters, one.fields.fit or 0))
-    fits = {one: max(votes[upload(one)])[1] for one in sightings}
+    for sighting in sightings:
+        votes[upload(sighting)].append(
+            (sighting.fields.submitters, sighting.fields.fit or 0)
+        )
+    fits = {sighting: max(votes[upload(sighting)])[1] for sighting in sightings}
     best: dict[tuple[str, tuple[str, ...]], int] = defaultdict(lambda: 1)
-    for one, fit in fits.items():
-        key = one.attempt.lab, one.attempt.students
+    for sighting, fit in fits.items():
+        key = sighting.attempt.lab, sighting.attempt.students
         best[key] = max(best[key], fit)
     return {
-        it for it in sightings if fits[it] < best[it.attempt.lab, it.attempt.students]
+        sighting
+        for sighting in sightings
+        if fits[sighting] < best[sighting.attempt.lab, sighting.attempt.students]
     }
 
 
 def _name(seen: Sighting) -> str:
     """Return the name of the folder that held, or was unpacked from, a download."""
     path = PurePath(seen.path)
-    entries = (it for it in (path, *path.parents) if it.name == seen.label.entry)
+    entries = (
+        ancestor
+        for ancestor in (path, *path.parents)
+        if ancestor.name == seen.label.entry
+    )
     return next(entries, path).parent.name

@@ -158,10 +158,10 @@ def _not_a_file(mode: int) -> str:
 
 def _limit_containers(data: bytes) -> None:
     """Reject JSON that would exhaust memory, before parsing it."""
-    found = _count_containers(data)
-    if found > MAX_CONTAINERS and b"\0" not in data:  # ignore brackets inside strings
-        found = _count_containers(JSON_STRINGS.sub(b"", data))
-    if found > MAX_CONTAINERS:
+    count = _count_containers(data)
+    if count > MAX_CONTAINERS and b"\0" not in data:  # ignore brackets inside strings
+        count = _count_containers(JSON_STRINGS.sub(b"", data))
+    if count > MAX_CONTAINERS:
         raise Unreadable(TOO_MANY_PARTS)
 
 
@@ -207,12 +207,15 @@ def _strip_outputs(raw: Any) -> None:
             # An invalid tag would fail the whole notebook.
             tags = marks["tags"] if type(marks["tags"]) is list else []
             unique = dict.fromkeys(tag for tag in tags if type(tag) is str)
-            marks["tags"] = [one for one in unique if one and "," not in one]
+            marks["tags"] = [tag for tag in unique if tag and "," not in tag]
 
 
 def _cells_of(raw: Any) -> list[Any]:
     sheets = raw.get("worksheets", [])
-    return [*raw.get("cells", []), *(one for sheet in sheets for one in sheet["cells"])]
+    return [
+        *raw.get("cells", []),
+        *(cell for sheet in sheets for cell in sheet["cells"]),
+    ]
 
 
 def _limit_cells(cells: Sequence[Any]) -> None:
@@ -246,7 +249,7 @@ def _require_size(read: Any) -> None:
                 f"{MAX_CELL_CHARS:,} are allowed"
             )
             raise Unreadable(reason)
-    code = sum(len(one.source) for one in read.cells if one.cell_type == "code")
+    code = sum(len(cell.source) for cell in read.cells if cell.cell_type == "code")
     if code > MAX_CODE_CHARS:
         reason = f"its code has {code:,} characters, and {MAX_CODE_CHARS:,} are allowed"
         raise Unreadable(reason)

@@ -64,9 +64,9 @@ class Outputs:
             slug for _, slug in self.folder.histories
         } | self.folder.chooser.open_labs
         self._write_term([grade for grade in grades if grade.result.lab in begun])
-        for slug in in_order({one.result.lab for one in listed}):
-            of_lab = [one for one in listed if one.result.lab == slug]
-            pages = {one.result.student: self._page(one) for one in of_lab}
+        for slug in in_order({grade.result.lab for grade in listed}):
+            of_lab = [grade for grade in listed if grade.result.lab == slug]
+            pages = {grade.result.student: self._page(grade) for grade in of_lab}
             if slug in begun:
                 self._write_imports(slug, of_lab, pages)
                 self._write_review(slug, of_lab)
@@ -129,8 +129,12 @@ class Outputs:
 
     def _remove_outdated(self) -> None:
         for slug in self.folder.course.slugs:
-            found = {one for it in OUTPUTS for one in self.path.glob(it.format(slug))}
-            for path in sorted(found - self._written):
+            existing = {
+                path
+                for pattern in OUTPUTS
+                for path in self.path.glob(pattern.format(slug))
+            }
+            for path in sorted(existing - self._written):
                 path.unlink()
                 self.removed.append(path)
 
@@ -150,7 +154,7 @@ class Outputs:
     def _tables(self) -> list[Grade]:
         began_s = time.monotonic()
         grades = self.folder.grades()
-        results = [one.without_pending for one in _listed(grades)]
+        results = [grade.without_pending for grade in _listed(grades)]
         table = spreadsheets.grades_table(_listed(grades), self.roster)
         self._write("grades.csv", spreadsheets.csv_of(table).encode())
         self._write("grades.json", spreadsheets.grades_json(results))

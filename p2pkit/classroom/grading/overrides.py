@@ -45,7 +45,7 @@ IGNORED = "ignored"
 """Marks the teacher's own columns. Unknown ones are rejected as possible typos."""
 
 HEADINGS = (
-    {plain_word(one): one for one in COLUMNS}
+    {plain_word(column): column for column in COLUMNS}
     | {
         "id": "student",
         "studentid": "student",
@@ -91,8 +91,12 @@ class Override(NamedTuple):
 
     def __str__(self) -> str:
         values = self._asdict() | {"adjust": self.adjust or None}
-        given = [it for it in COLUMNS[2:-1] if values[it] not in ("", None)]
-        text = ", ".join(f"{it} {values[it]}".removesuffix(".0") for it in given)
+        filled = [
+            column for column in COLUMNS[2:-1] if values[column] not in ("", None)
+        ]
+        text = ", ".join(
+            f"{column} {values[column]}".removesuffix(".0") for column in filled
+        )
         return text or "a comment"
 
 
@@ -123,20 +127,20 @@ def overrides_in(
     that it cannot apply for certain.
     """
     slugs = course.slugs
-    found: dict[tuple[str, str], list[Override]] = {}
+    overrides: dict[tuple[str, str], list[Override]] = {}
     for sheet in sheets_in(path, slugs):
         for number, cells in rows_of(sheet, slugs):
             try:
                 student = _match_known(cells.get("student", ""), students, "student")
                 slug = _match_known(cells.get("lab", ""), slugs, "lab")
                 row = override_of(cells, slug, course)
-                earlier = found.setdefault((student, slug), [])
+                earlier = overrides.setdefault((student, slug), [])
                 _reject_clash(row, earlier)
                 earlier.append(row)
             except LabError as error:
                 reason = f"{sheet.where}, row {number}: {error}"
                 raise LabError(reason) from None
-    return found
+    return overrides
 
 
 def sheets_in(path: Path, slugs: Sequence[str]) -> list[Sheet]:
@@ -145,8 +149,8 @@ def sheets_in(path: Path, slugs: Sequence[str]) -> list[Sheet]:
         sheets = list(_workbook_sheets(path, slugs))
     else:
         readings = enumerate(tables_in(path))  # one for each separator
-        found = (_sheet(number, str(path), rows) for number, rows in readings)
-        sheets = list(filter(None, found))[:1]
+        candidates = (_sheet(number, str(path), rows) for number, rows in readings)
+        sheets = list(filter(None, candidates))[:1]
     if not sheets:
         reason = f"{path} {NEEDS_HEADINGS}"
         raise LabError(reason)
@@ -159,9 +163,9 @@ def _columns(headings: Sequence[str]) -> list[str]:
 
 def _sheet(number: int, where: str, rows: Rows) -> Sheet | None:
     """Find the headings among some rows; return None if there are none."""
-    for at, row in enumerate(rows):
+    for index, row in enumerate(rows):
         if {"student", "lab"}.issubset(_columns(row)):
-            return Sheet(number, where, rows, at)
+            return Sheet(number, where, rows, index)
     return None
 
 
@@ -192,12 +196,13 @@ def _reject_unclear(sheet: Sheet, unclear: Sequence[tuple[Any, str]]) -> None:
 def _unclear_cells(path: Path) -> Iterator[list[tuple[Any, str]]]:
     """Yield each sheet's merged cells and uncomputed formulas, with their problems.
 
-    Libraries store nothing or 0, and most ask for a calculation on opening.
+    Libraries that write workbooks store nothing or 0 as a formula's value, and most
+    request a recalculation when the file is opened.
     """
     read = load("openpyxl", "notebook").load_workbook
     data = path.read_bytes()
     with zipfile.ZipFile(path) as archive:  # openpyxl fills in these properties
-        parts = [it for it in archive.namelist() if it.endswith("workbook.xml")]
+        parts = [name for name in archive.namelist() if name.endswith("workbook.xml")]
         book = b"".join(map(archive.read, parts))
     is_stale = re.search(rb"""fullCalcOnLoad=["'](1|true)""", book)
     placeholders = (None,) if b"calcPr" in book else (None, 0)
@@ -212,11 +217,17 @@ def _unclear_cells(path: Path) -> Iterator[list[tuple[Any, str]]]:
         is_number = stored.data_type == "n"  # a computed empty text has another type
         return bool(is_stale) or (is_number and stored.value in placeholders)
 
-    for at, sheet in enumerate(read(io.BytesIO(data)).worksheets):
-        tall = [it.start_cell for it in sheet.merged_cells if it.max_row > it.min_row]
+    for index, sheet in enumerate(read(io.BytesIO(data)).worksheets):
+        tall = [
+            span.start_cell
+            for span in sheet.merged_cells
+            if span.max_row > span.min_row
+        ]
         cells = chain.from_iterable(sheet.iter_rows())
         formulas = [cell.coordinate for cell in cells if cell.data_type == "f"]
-        lacking = [sheet[name] for name in formulas if is_uncomputed(values[at][name])]
+        lacking = [
+            sheet[name] for name in formulas if is_uncomputed(values[index][name])
+        ]
         unclear = [(cell, merged) for cell in tall if cell.value is not None]
         yield unclear + [(cell, uncomputed) for cell in lacking]
 
@@ -225,10 +236,10 @@ def rows_of(sheet: Sheet, slugs: Sequence[str]) -> Iterator[tuple[int, dict[str,
     """Yield the number and the cells of each row below the headings."""
     _require_known_headings(sheet)
     labs = {slug.casefold() for slug in slugs}
-    at = sheet.headings_at
+    heading_row = sheet.headings_at
     columns = sheet.columns
-    for number, row in enumerate(sheet.rows[at + 1 :], start=at + 2):
-        if not any(row) or row == sheet.rows[at]:
+    for number, row in enumerate(sheet.rows[heading_row + 1 :], start=heading_row + 2):
+        if not any(row) or row == sheet.rows[heading_row]:
             continue
         cells = dict(zip(columns, row, strict=False))
         names_lab = cells.get("lab", "").lstrip("# ").casefold() in labs
@@ -298,7 +309,7 @@ def override_of(cells: Mapping[str, str], slug: str, course: Course) -> Override
 
 
 def _reject_clash(row: Override, earlier: Sequence[Override]) -> None:
-    if any(row.clashes(one) for one in earlier if one.attempt == row.attempt):
+    if any(row.clashes(other) for other in earlier if other.attempt == row.attempt):
         reason = "an earlier row overrides this too; remove one, or name each attempt"
         raise LabError(reason)
 
@@ -306,9 +317,9 @@ def _reject_clash(row: Override, earlier: Sequence[Override]) -> None:
 def _match_known(text: str, known: Sequence[str] | None, what: str) -> str:
     if known is None and STUDENT.fullmatch(text):
         return text
-    for one in known or ():
-        if one.casefold() == text.casefold():
-            return one
+    for name in known or ():
+        if name.casefold() == text.casefold():
+            return name
     where = "on the roster" if what == "student" else f"one of {', '.join(known or ())}"
     reason = f"the {what} {text!r} is not {'a valid id' if known is None else where}"
     raise LabError(reason)

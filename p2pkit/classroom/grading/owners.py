@@ -49,7 +49,9 @@ class Owners:
         # As they are stored, by lab and by the name of the group or the submitter
         self._teams: dict[tuple[str, str], tuple[str, ...]] = {}
         self._owners: dict[tuple[str, str], tuple[str, ...]] = {}
-        for attempt in sorted(attempts, key=lambda it: it.sightings, reverse=True):
+        for attempt in sorted(
+            attempts, key=lambda attempt: attempt.sightings, reverse=True
+        ):
             self._labs_of_row[register.unbound_row(attempt.label, attempt.lab)].add(
                 attempt.lab
             )
@@ -60,9 +62,11 @@ class Owners:
             if attempt.is_own and not _is_inferred(attempt):
                 self._owners[attempt.lab, attempt.label.text] = attempt.students
         # Blackboard's "Lab_jo_k" alone reads as "k"; others show where the title ends.
-        labels = [seen.label for attempt in attempts for seen in attempt.sightings]
-        labels = sorted((it for it in labels if it.logins), key=titles)
-        self._logins = {it.text: it.logins[-1:] for it in reversed(labels)}
+        labels = [
+            sighting.label for attempt in attempts for sighting in attempt.sightings
+        ]
+        labels = sorted((label for label in labels if label.logins), key=titles)
+        self._logins = {label.text: label.logins[-1:] for label in reversed(labels)}
 
     def assigned(self, attempt: Attempt) -> Attempt:
         """Return an attempt with its students, or with the reason why it has none."""
@@ -90,17 +94,23 @@ class Owners:
         )
 
     def _by_export(self, attempt: Attempt) -> Attempt:
-        """Gradescope's members can change, so those of the newest export hold."""
-        exports = [seen for seen in attempt.sightings if seen.label.people]
-        dates = {seen: unix_time(seen.dated, self.settings) for seen in exports}
-        newest = [it for it in exports if dates[it] in (0, max(dates.values()))]
+        """Assign the members in Gradescope's newest export, since teams can change."""
+        exports = [sighting for sighting in attempt.sightings if sighting.label.people]
+        dates = {export: unix_time(export.dated, self.settings) for export in exports}
+        newest = [
+            export for export in exports if dates[export] in (0, max(dates.values()))
+        ]
         try:
-            lists = [self.register.students(it.label, attempt.lab) for it in newest]
+            lists = [
+                self.register.students(export.label, attempt.lab) for export in newest
+            ]
         except Unassigned as error:
             return structs.replace(attempt, problem=str(error))
-        students = tuple(dict.fromkeys(it for members in lists for it in members))
+        students = tuple(
+            dict.fromkeys(member for members in lists for member in members)
+        )
         agreed = set(students).intersection(*lists)
-        disputed = tuple(it for it in students if it not in agreed)
+        disputed = tuple(student for student in students if student not in agreed)
         return structs.replace(
             _unassigned(attempt), students=students, disputed=disputed
         )
@@ -158,7 +168,7 @@ def _unassigned(attempt: Attempt) -> Attempt:
 def _is_inferred(attempt: Attempt) -> bool:
     """Return whether an attempt's id is the one that its label gives with no roster."""
     if logins := {
-        (it,) for sighting in attempt.sightings for it in sighting.label.logins
+        (login,) for sighting in attempt.sightings for login in sighting.label.logins
     }:
         return attempt.students in logins
     with suppress(Unassigned):

@@ -110,7 +110,7 @@ def labels_of(
     metadata = entries[0].parent / METADATA if entries else None
     if metadata and only in ("", "gradescope") and metadata.is_file():
         return dict(_gradescope(metadata, entries))
-    found: dict[Path, Label] = {}
+    labels: dict[Path, Label] = {}
     forms = {
         platform: form
         for platform, form in NAME_PATTERNS.items()
@@ -121,17 +121,21 @@ def labels_of(
             platform: {
                 path: match
                 for path in entries
-                if path not in found
+                if path not in labels
                 and _fits_platform(platform, path)
                 and (match := form.fullmatch(path.name))
             }
             for platform, form in forms.items()
         }
-        ends = {k: [it.end("text") for it in v.values()] for k, v in readings.items()}
-        best = max(ends, key=lambda one: (len(ends[one]), -sum(ends[one])))
-        found |= _labeled(best, readings[best])
+        ends = {
+            k: [match.end("text") for match in v.values()] for k, v in readings.items()
+        }
+        best = max(
+            ends, key=lambda platform: (len(ends[platform]), -sum(ends[platform]))
+        )
+        labels |= _labeled(best, readings[best])
         del forms[best]
-    return found
+    return labels
 
 
 def parse_time(text: str) -> datetime | None:
@@ -155,7 +159,7 @@ def parse_time(text: str) -> datetime | None:
             (month,) = [
                 number
                 for number, names in enumerate(MONTHS, start=1)
-                if any(one.startswith(word) for one in names.split())
+                if any(name.startswith(word) for name in names.split())
             ]
             hour = int(match["hour"])
             if match["half"]:
@@ -175,21 +179,23 @@ def _fits_platform(platform: Platform, path: Path) -> bool:
 def _labeled(
     platform: Platform, matches: Mapping[Path, re.Match[str]]
 ) -> dict[Path, Label]:
-    found = {}
+    labels = {}
     # In Blackboard, the common prefix of all names is the assignment's title.
-    texts = [one["text"] for one in matches.values()]
-    shared = len([*takewhile(lambda it: len({*it}) == 1, zip(*texts, strict=False))])
+    texts = [match["text"] for match in matches.values()]
+    shared = len(
+        [*takewhile(lambda letters: len({*letters}) == 1, zip(*texts, strict=False))]
+    )
     for path, match in matches.items():
         part = match.groupdict("")
         text = part["text"]
         name = part.get("name", "")
         logins: list[str] = []
         if platform == "blackboard":
-            cuts = [at + 1 for at, sign in enumerate(text) if sign == "_"]
-            logins = [text[at:] for at in cuts if at <= max(shared, cuts[0])]
+            cuts = [index + 1 for index, sign in enumerate(text) if sign == "_"]
+            logins = [text[cut:] for cut in cuts if cut <= max(shared, cuts[0])]
         elif platform == "canvas":
             text = f"{name}_{part['number']}"
-        found[path] = Label(
+        labels[path] = Label(
             platform,
             text,
             name,
@@ -201,7 +207,7 @@ def _labeled(
             entry=path.name,
             own=part.get("own", ""),
         )
-    return found
+    return labels
 
 
 def _gradescope(path: Path, entries: Sequence[Path]) -> Iterator[tuple[Path, Label]]:

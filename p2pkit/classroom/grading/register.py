@@ -127,11 +127,11 @@ class Register:
                 for sid, mail in label.people
             ]
         name = label.logins[-1] if label.logins else label.name
-        found = self._matches(label, slug, others)
-        if not found and (groups := self._groups_named(label, slug)):
+        matches = self._matches(label, slug, others)
+        if not matches and (groups := self._groups_named(label, slug)):
             _require_one({*groups}, name)
             return sorted(*groups.values())
-        return [_require_one(found, name or label.text)]
+        return [_require_one(matches, name or label.text)]
 
     def is_group(self, label: Label, slug: str) -> bool:
         """Return whether a label names a group, even one with a single member."""
@@ -149,12 +149,14 @@ class Register:
     def group_of(self, student: str, slug: str) -> set[str]:
         """Return the members of a student's group in a lab's table, or the roster."""
         groups = self._groups.get(slug) or self._groups[""]
-        return {it for group in groups.values() if student in group for it in group}
+        return {
+            member for group in groups.values() if student in group for member in group
+        }
 
     def assignments(self, label: Label) -> set[str]:
         """Return the labs whose own worksheet has a Moodle label's name and number."""
         is_moodle = label.platform == "moodle"
-        return {it for it in self.sheets if is_moodle and self._owner(label, it)}
+        return {slug for slug in self.sheets if is_moodle and self._owner(label, slug)}
 
     def knows(self, label: Label) -> bool:
         """Return whether a label matches anyone in the roster or the names table."""
@@ -204,21 +206,23 @@ class Register:
 
     def worksheet(self, slug: str, labels: Iterable[Label]) -> Roster | None:
         """Return a lab's table, unless it may be another Moodle assignment's."""
-        numbered = [it for it in labels if it.platform == "moodle"]
-        numbered = [it for it in numbered if not self.is_group(it, slug)]
+        numbered = [label for label in labels if label.platform == "moodle"]
+        numbered = [label for label in numbered if not self.is_group(label, slug)]
         if any(self._numbered(label, slug) for label in numbered):
             return self.sheets.get(slug, self.roster)
         return None if numbered else self.sheets.get(slug)
 
     def other_submitters(self, labels: Iterable[Label], slug: str) -> set[str]:
-        """Return who has a time in a lab's worksheet, but none of some labels."""
+        """Return the students with a time in a lab's worksheet whom no label names."""
         table = slug if slug in self.sheets else ""
         times = self._times.items()
-        found = {it for (of, it), when in times if of == table and when.strip("-")}
+        submitters = {
+            student for (of, student), when in times if of == table and when.strip("-")
+        }
         for label in labels:  # the table of names may give an upload to someone else
             groups = self._groups_named(label, slug).values()
-            found -= self._owner(label, slug).union(*groups)
-        return found
+            submitters -= self._owner(label, slug).union(*groups)
+        return submitters
 
     def _numbered(self, label: Label, slug: str) -> set[str]:
         table = slug if slug in self.sheets else ""
@@ -241,7 +245,11 @@ class Register:
 
         groups = self._groups.get(slug) or self._groups[""]
         name = written(label.logins[-1] if label.logins else label.name)
-        return {it: one for it, one in groups.items() if written(it) == name}
+        return {
+            group: members
+            for group, members in groups.items()
+            if written(group) == name
+        }
 
     def _matches(self, label: Label, slug: str, others: Sequence[Label]) -> set[str]:
         """Return every student for whom the label's platform would write it."""
@@ -251,12 +259,12 @@ class Register:
             case "canvas":
                 return self._canvas_matches(label)
             case "blackboard":
-                readings = (self._lookup("login", one) for one in label.logins)
+                readings = (self._lookup("login", login) for login in label.logins)
                 return next(filter(None, readings), set())
             case "brightspace":  # a site may put the login before the name
                 login, _, rest = label.name.partition(" ")
-                found = self._lookup("login", login) & self._by_name(rest)
-                return found or self._by_name(label.name)
+                matches = self._lookup("login", login) & self._by_name(rest)
+                return matches or self._by_name(label.name)
             case "ilias":
                 return self._ilias_matches(label)
         text = label.text
@@ -273,8 +281,8 @@ class Register:
         if ANONYMOUS.fullmatch(label.name):
             return self._numbered(label, slug)
         for table in (slug, *self.sheets):
-            if found := self._owner(label, table):
-                return found
+            if owners := self._owner(label, table):
+                return owners
         # Numbers differ between assignments; another's worksheet has none.
         table = slug if slug in self.sheets else ""
         has_numbers = f"moodle {table}" in self._kinds
@@ -295,12 +303,12 @@ class Register:
         words = label.name.split("_")
         if len(words) == 3 and (by_login := self._lookup("login", words[2])):
             return by_login
-        found: set[str] = set()
-        for at in range(2, len(words)):
-            name = " ".join(words[:at])
-            login = "_".join(words[at:])
-            found |= self._lookup("login", login) & self._by_name(name)
-        return found
+        matches: set[str] = set()
+        for cut in range(2, len(words)):
+            name = " ".join(words[:cut])
+            login = "_".join(words[cut:])
+            matches |= self._lookup("login", login) & self._by_name(name)
+        return matches
 
     def _lookup(self, kind: str, text: str) -> set[str]:
         return set(self._index.get((kind, key_of(text)), ())) if text else set()
@@ -321,19 +329,19 @@ class Register:
         for name in _spellings(full_name(table, one), table.encoding):
             words = _words(name)
             yield "name", " ".join(sorted(words))
-            for at in range(len(words)):  # Canvas writes "lastfirst"
-                yield "squeezed", "".join(words[at:] + words[:at])
+            for cut in range(len(words)):  # Canvas writes "lastfirst"
+                yield "squeezed", "".join(words[cut:] + words[:cut])
 
 
 def full_name(table: Roster, one: Student) -> str:
     """Return a student's name as the roster has it; empty if it has none."""
-    given = table.cell(one, GIVEN_NAMES)
+    given_name = table.cell(one, GIVEN_NAMES)
     family = table.cell(one, FAMILY_NAMES)
     whole = table.cell(one, FULL_NAMES)
-    if given and family:
-        return f"{given} {family}"
+    if given_name and family:
+        return f"{given_name} {family}"
     # Beside a column of given names, "Name" holds the family name or the full name.
-    return whole if given in whole else f"{given} {whole}".strip()
+    return whole if given_name in whole else f"{given_name} {whole}".strip()
 
 
 def key_of(text: str) -> str:
@@ -350,14 +358,14 @@ def names_in(
     a `former` student's, or two rows disagree.
     """
     table = _NamesTable(path, roster, former)
-    found: dict[str, tuple[str, ...]] = {}
+    names: dict[str, tuple[str, ...]] = {}
     for number, row in table.entries():
         where = f"{path}, row {number}"
         students = table.students_in(row, where)
-        if found.setdefault(key_of(row[0]), students) != students:
+        if names.setdefault(key_of(row[0]), students) != students:
             reason = f"{where}: {row[0]!r} has another id in an earlier row; remove one"
             raise LabError(reason)
-    return found
+    return names
 
 
 class _NamesTable:
@@ -368,7 +376,7 @@ class _NamesTable:
     ) -> None:
         self._roster = roster
         self._ids = (
-            {one.casefold(): one for one in (*former, *roster.ids)} if roster else {}
+            {id_.casefold(): id_ for id_ in (*former, *roster.ids)} if roster else {}
         )
         readings = tables_in(path)
         is_workbook = path.read_bytes().startswith(WORKBOOK)
@@ -393,7 +401,11 @@ class _NamesTable:
     def students_in(self, row: list[str], where: str) -> tuple[str, ...]:
         """Return a row's ids as the roster spells them; `where` is for messages."""
         label = row[0]
-        ids = [cell for at, cell in enumerate(row) if self._is_meant_as_id(cell, at)]
+        ids = [
+            cell
+            for column, cell in enumerate(row)
+            if self._is_meant_as_id(cell, column)
+        ]
         if not ids or not label:
             reason = f"{where} needs a name and an id, with a comma between them"
             raise LabError(reason)
@@ -402,7 +414,7 @@ class _NamesTable:
                 problem = "not on the roster" if self._roster else "not a valid id"
                 reason = f"{where}: {id_!r}, given for {label!r}, is {problem}"
                 raise LabError(reason)
-        return tuple(dict.fromkeys(self._ids.get(one.casefold(), one) for one in ids))
+        return tuple(dict.fromkeys(self._ids.get(id_.casefold(), id_) for id_ in ids))
 
     def _is_meant_as_id(self, cell: str, column: int) -> bool:
         if column == 0 or not cell:
@@ -419,7 +431,9 @@ class _NamesTable:
         return bool(STUDENT.fullmatch(cell))
 
     def _is_heading(self, row: list[str]) -> bool:
-        words = [plain_word(one) for one in row[:2] if one.casefold() not in self._ids]
+        words = [
+            plain_word(cell) for cell in row[:2] if cell.casefold() not in self._ids
+        ]
         if len(words) != 2:
             return False
         return words[0] in ID_HEADINGS or words[1] in ID_HEADINGS | OTHER_HEADINGS
@@ -437,18 +451,18 @@ def _row_keys(label: Label) -> list[str]:
 
 
 def _words(name: str) -> list[str]:
-    return [word for one in re.split(r"[\s,_-]+", name) if (word := plain_word(one))]
+    return [word for part in re.split(r"[\s,_-]+", name) if (word := plain_word(part))]
 
 
 def _spellings(name: str, encoding: str) -> set[str]:
     """Return a name, its transliteration, and its readings in similar code pages."""
-    found = {name, name.casefold().translate(UMLAUTS)}
+    spellings = {name, name.casefold().translate(UMLAUTS)}
     if encoding in LATIN_PAGES:
         for page in LATIN_PAGES:
             other = name.encode(encoding, "replace").decode(page, "replace")
-            if all(one.isascii() or one.isalpha() for one in other):
-                found.add(other)
-    return found - {""}
+            if all(char.isascii() or char.isalpha() for char in other):
+                spellings.add(other)
+    return spellings - {""}
 
 
 def _require_one(found: set[str], name: str) -> str:

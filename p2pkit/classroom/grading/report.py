@@ -53,7 +53,7 @@ def report_on(
     attempts = folder.ledger.attempts
     report = Report([*chooser.assignments.questions])
     report.information += sorted(
-        {it for grade in grades for it in grade.entry.record.caveats}
+        {caveat for grade in grades for caveat in grade.entry.record.caveats}
     )
     labs = {attempt.lab for attempt in attempts.values() if not attempt.students}
     labs |= {slug for _, slug in chooser.ignored}
@@ -65,11 +65,19 @@ def report_on(
         (report.decisions, chooser.unassigned),
         (report.information, chooser.left_out),
     ):
-        lines += sorted(f"{attempts[it].path} ({it}): {reasons[it]}" for it in reasons)
+        lines += sorted(
+            f"{attempts[id_].path} ({id_}): {reasons[id_]}" for id_ in reasons
+        )
     report.information += sorted(_repetitions(folder))
-    remarks = {it for of_path in folder.ledger.index.remarks.values() for it in of_path}
-    report.decisions += sorted(it for it in remarks if it.endswith(INTERRUPTED))
-    report.information += sorted(it for it in remarks if not it.endswith(INTERRUPTED))
+    remarks = {
+        remark for of_path in folder.ledger.index.remarks.values() for remark in of_path
+    }
+    report.decisions += sorted(
+        remark for remark in remarks if remark.endswith(INTERRUPTED)
+    )
+    report.information += sorted(
+        remark for remark in remarks if not remark.endswith(INTERRUPTED)
+    )
     report.decisions += _unmatched_entries(folder)
     report.decisions += _without_roster(folder)
     report.decisions += _unconfirmed_groups(folder)
@@ -91,13 +99,15 @@ class _LabReport:
         }
         # Only these students are in a new download or worksheet
         roster = folder.register.roster
-        self.enrolled = [it for it in self.grades if not roster or it in roster.ids]
+        self.enrolled = [
+            student for student in self.grades if not roster or student in roster.ids
+        ]
         late = self.settings.late or folder.settings.late
         self.has_penalty = bool(late.percent_per_day) or late.max_days is not None
         # The automatic results, unless the teacher has replaced them
         self.results = [
-            one.entry.record.result
-            for student, one in self.grades.items()
+            grade.entry.record.result
+            for student, grade in self.grades.items()
             if not self._has_final_points(student)
         ]
 
@@ -109,7 +119,7 @@ class _LabReport:
                 f"extension, or for their partners; set due under [labs.{self.slug}]"
             )
         review = f"review/{self.slug}.html"
-        pending = [student for student, one in self.grades.items() if one.pending]
+        pending = [student for student, grade in self.grades.items() if grade.pending]
         yield from self._lines(
             {
                 f"{PENDING}, see {review}: {{}}": pending,
@@ -125,11 +135,13 @@ class _LabReport:
     def information(self) -> Iterator[str]:
         grades = self.grades.items()
         yield from self._lines(self._absences())
-        late = [f"{student} ({one.late})" for student, one in grades if one.late]
+        late = [f"{student} ({grade.late})" for student, grade in grades if grade.late]
         untimed = [] if self.has_penalty else self._untimed()
         granted = sorted(self.folder.extensions.get(self.slug, {}).items())
         extended = [f"{student} ({date_in(text)})" for student, text in granted]
-        apart = [student for student, one in grades if self._differs_from_partners(one)]
+        apart = [
+            student for student, grade in grades if self._differs_from_partners(grade)
+        ]
         yield from self._lines(
             {
                 "LATE: {}": late,
@@ -155,13 +167,14 @@ class _LabReport:
     def _has_early_worksheet(self) -> bool:
         histories = self.folder.histories
         counting = (
-            histories.get((it, self.slug), NO_HISTORY).counts for it in self.enrolled
+            histories.get((student, self.slug), NO_HISTORY).counts
+            for student in self.enrolled
         )
         return any(map(self.folder.chooser.worksheets.is_early, filter(None, counting)))
 
     def _possible_copies(self) -> Iterator[str]:
         chooser = self.folder.chooser
-        attempts = (one for one in chooser.paired if one.lab == self.slug)
+        attempts = (attempt for attempt in chooser.paired if attempt.lab == self.slug)
         for download in chooser.worksheets.possible_copies(attempts):
             when = Interval(download.time_s, download.time_s).text(self.folder.settings)
             yield (
@@ -176,17 +189,19 @@ class _LabReport:
         grades = self.grades
         ids = roster.ids if roster else ()
         ignored = sorted(
-            it for it, lab in self.folder.chooser.ignored if lab == self.slug
+            student for student, lab in self.folder.chooser.ignored if lab == self.slug
         )
         return {
             "no submission from {}": [
-                one for one in ids if one not in grades and one not in ignored
+                student
+                for student in ids
+                if student not in grades and student not in ignored
             ],
             "no grade, since their attempts are ignored under [attempts]: {}": [
-                one for one in ignored if one not in grades
+                student for student in ignored if student not in grades
             ],
             "not on the roster: {}": [
-                grade for grade in grades if ids and grade not in ids
+                student for student in grades if ids and student not in ids
             ],
         }
 
@@ -208,13 +223,13 @@ class _LabReport:
                 students[f"{UNREAD}; grade a new download, or {advice}"].append(student)
         for cause, affected in students.items():
             ids = {
-                it: self._attempt_ids(it) if "[attempts]" in cause else ""
-                for it in affected
+                student: self._attempt_ids(student) if "[attempts]" in cause else ""
+                for student in affected
             }
             if len(affected) == 1:
                 yield f"{affected[0]}.{self.slug}: {cause}{ids[affected[0]]}"
             else:
-                names = ", ".join(it + ids[it] for it in affected)
+                names = ", ".join(student + ids[student] for student in affected)
                 yield f"{self.slug}, {len(affected)} students: {cause}: {names}"
 
     def _causes(self, student: str, grade: Grade) -> Iterator[str]:
@@ -250,7 +265,7 @@ class _LabReport:
     def _applied(self, student: str) -> list[Override]:
         rows = self.folder.overrides.get((student, self.slug), [])
         lapsed = self.grades[student].lapsed if rows else ()
-        return [row for row in rows if all(row is not it.row for it in lapsed)]
+        return [row for row in rows if all(row is not lapse.row for lapse in lapsed)]
 
     def _has_final_points(self, student: str) -> bool:
         return any(row.is_final for row in self._applied(student))
@@ -273,13 +288,21 @@ class _LabReport:
         return students
 
     def _outdated(self, rules: str | None) -> list[str]:
-        records = {it: self.grades[it].entry.record for it in self.enrolled}
-        graded = [it for it, record in records.items() if record.result.checks]
-        return [it for it in graded if rules and records[it].rules != rules]
+        records = {
+            student: self.grades[student].entry.record for student in self.enrolled
+        }
+        graded = [
+            student for student, record in records.items() if record.result.checks
+        ]
+        return [
+            student for student in graded if rules and records[student].rules != rules
+        ]
 
     def _differs_from_partners(self, grade: Grade) -> bool:
-        team = [self.grades[it] for it in grade.entry.team if it in self.grades]
-        files = {one.entry.record.result.content for one in team}
+        team = [
+            self.grades[member] for member in grade.entry.team if member in self.grades
+        ]
+        files = {member_grade.entry.record.result.content for member_grade in team}
         return len(files - {""}) > 1  # work that is not graded yet has no hash
 
 
@@ -302,13 +325,17 @@ def _failures(results: Sequence[Result]) -> _Lists:
 
 
 def _with_note(results: Iterable[Result], start: str) -> list[str]:
-    return [it.student for it in results if any(n.startswith(start) for n in it.notes)]
+    return [
+        result.student
+        for result in results
+        if any(note.startswith(start) for note in result.notes)
+    ]
 
 
 def _signs_of_a_changed_lab(results: Sequence[Result]) -> _Lists:
-    checks = [it for result in results for it in result.checks]
-    unearned = {it.id for it in checks if it.points}
-    unearned -= {it.id for it in checks if it.earned}
+    checks = [check for result in results for check in result.checks]
+    unearned = {check.id for check in checks if check.points}
+    unearned -= {check.id for check in checks if check.earned}
     has_several = len({result.content for result in results if result.checks}) > 1
     return {
         "nobody earned points for the checks {}; run p2pkit labs verify, and compare "
@@ -331,7 +358,9 @@ def _repetitions(folder: GradesFolder) -> Iterator[str]:
         accepted = assignments.accepted(attempt)
         if accepted and not assignments.questions_on([attempt]):
             for entry in {
-                it.label.entry for it in attempt.sightings if it not in accepted
+                sighting.label.entry
+                for sighting in attempt.sightings
+                if sighting not in accepted
             }:
                 yield f"left out: {entry} repeats {attempt.id} in another assignment"
 
@@ -352,21 +381,27 @@ def _unmatched_entries(folder: GradesFolder) -> Iterator[str]:
 
 
 def _without_roster(folder: GradesFolder) -> Iterator[str]:
-    """Yield the ids that may be mistyped or doubled, which a roster would show."""
+    """Yield notes on possibly mistyped or duplicate ids, if there is no roster."""
     if folder.register.roster is not None:
         return
     chooser = folder.chooser
     submitters = {
-        chooser.spelling(it) for attempt in chooser.attempts for it in attempt.students
+        chooser.spelling(student)
+        for attempt in chooser.attempts
+        for student in attempt.students
     }
     known = {student.casefold() for student, _ in folder.histories}
     for slug in sorted({slug for _, slug in folder.histories}):
-        named = [("extension", it) for it in folder.settings.lab(slug).extensions]
-        named += [("override", it) for it, lab in folder.overrides if lab == slug]
+        named = [
+            ("extension", student) for student in folder.settings.lab(slug).extensions
+        ]
+        named += [
+            ("override", student) for student, lab in folder.overrides if lab == slug
+        ]
         for kind, name in named:
             if name.casefold() not in known:
                 yield f"{slug}: the {kind} of {name} matches nobody"
-        partners = {it for it, lab in folder.histories if lab == slug}
+        partners = {student for student, lab in folder.histories if lab == slug}
         if unseen := ", ".join(sorted(partners - submitters)):
             why = "have no attempt in any lab; check for typos, or add a roster"
             yield f"{slug}: these partners {why}: {unseen}"
@@ -384,7 +419,7 @@ def _unconfirmed_groups(folder: GradesFolder) -> Iterator[str]:
     counting = [
         history.counts for history in folder.histories.values() if history.counts
     ]
-    labs = in_order({one.lab for one in counting if one.is_group})
+    labs = in_order({attempt.lab for attempt in counting if attempt.is_group})
     by_roster = [slug for slug in labs if not register.has_groups(slug)]
     is_borrowed = any(map(register.borrows_worksheet, by_roster))
     if is_borrowed or (by_roster and len({slug for _, slug in folder.histories}) > 1):
@@ -409,7 +444,9 @@ def _unconfirmed_pairs(folder: GradesFolder) -> Iterator[str]:
     for slug, stored in sorted(folder.ledger.index.pairs.items()):
         now = folder.settings.lab(slug).pairs or ()
         changed = folder.spelled(stored) ^ folder.spelled(now)
-        if any((it, slug) in folder.histories for pair in changed for it in pair):
+        if any(
+            (student, slug) in folder.histories for pair in changed for student in pair
+        ):
             yield (
                 f"{slug}: its pairs stay as they were when it was first graded; to "
                 f"confirm or change them, set pairs under [labs.{slug}]"

@@ -110,12 +110,12 @@ def restored(submitted: Any, released: Any, slug: str) -> Restored:
         notes.append(LOST_CUT)
     else:
         notes.append(f"{OTHER_POINTS}; the lab's count")
-    order = [list(originals).index(one.name) for one in places if one.name]
+    order = [list(originals).index(place.name) for place in places if place.name]
     if order != sorted(order):
         notes.append("the lab's cells were reordered; they ran in the new order")
     _restore_locked(places, originals, notes)
     notebook = deepcopy(released)
-    notebook.cells = [one.cell for one in places]
+    notebook.cells = [place.cell for place in places]
     return Restored(notebook, _code(places, originals, slug, notes), notes)
 
 
@@ -133,11 +133,11 @@ def _find_unmarked(
 
     The lab's own cells are recognized by their text, answers by what they define.
     """
-    there = {one.name for one in places}
+    there = {place.name for place in places}
     for name, (original, mark) in originals.items():
         if name in there or original.cell_type != "code":
             continue
-        unmarked = [one for one in places if one.mark is None]
+        unmarked = [place for place in places if place.mark is None]
         search = _with_same_text if mark.is_fixed else _with_same_names
         place = search(original.source, unmarked)
         if place is None:
@@ -154,11 +154,11 @@ def _with_same_text(source: str, places: list[_Cell]) -> _Cell | None:
 
 
 def _with_same_names(source: str, places: list[_Cell]) -> _Cell | None:
-    """Return the first cell that defines all that a source does; code comes first."""
+    """Return the first cell that defines all of a source's names, code cells first."""
     wanted = names_in(source)
     if not wanted:
         return None
-    for place in sorted(places, key=lambda one: one.cell.cell_type != "code"):
+    for place in sorted(places, key=lambda place: place.cell.cell_type != "code"):
         if wanted <= names_in(code_cell_of("", place.cell.source).source):
             return place
     return None
@@ -185,10 +185,10 @@ def _restore_types(
 def _require_lab(places: list[_Cell], originals: _Originals, slug: str) -> None:
     """Reject a notebook of another lab; cell names alone are not unique to a lab."""
     answers = {name for name, (_, mark) in originals.items() if mark.solution}
-    found = answers & {place.name for place in places}
+    present = answers & {place.name for place in places}
     labs = set(LAB_NAME.findall("\n".join(place.cell.source for place in places)))
     enough = 1 if slug in labs else MIN_SHARE * len(answers)
-    if len(found) < enough or (labs and slug not in labs):
+    if len(present) < enough or (labs and slug not in labs):
         reason = f"not a notebook of {slug}: the lab's exercise cells are missing"
         raise Unreadable(reason)
 
@@ -205,12 +205,12 @@ def _restore_locked(
             if differs and not _is_as_released(place.cell):
                 notes.append(f"{place.title} had been edited; it was restored")
             place.cell = deepcopy(original)
-    for name, count in Counter(one.name for one in places if one.mark).items():
+    for name, count in Counter(place.name for place in places if place.mark).items():
         if count > 1:
             notes.append(f"cell {name} is there {count} times; all ran, in their order")
     after = 0
     for name, (original, mark) in originals.items():
-        where = [i for i, one in enumerate(places) if one.name == name]
+        where = [i for i, place in enumerate(places) if place.name == name]
         if where:
             after = where[0] + 1
             continue
@@ -235,10 +235,10 @@ def _note_suspicious(places: list[_Cell], notes: list[str]) -> None:
     """Note marks that would trick a notebook runner; the grader ignores them."""
     for place in places:
         tags = place.cell.metadata.get("tags", ())
-        found = {str(tag) for tag in tags} & SUSPICIOUS_TAGS
-        found |= {word for word in SUSPICIOUS if word in place.cell.source}
-        if found:
-            text = ", ".join(sorted(found))
+        suspicious = {str(tag) for tag in tags} & SUSPICIOUS_TAGS
+        suspicious |= {word for word in SUSPICIOUS if word in place.cell.source}
+        if suspicious:
+            text = ", ".join(sorted(suspicious))
             notes.append(f"{place.title} is marked {text}, which the grader ignores")
             place.cell.metadata.pop("tags", None)
         if place.mark is None or not place.mark.is_fixed:
@@ -249,7 +249,9 @@ def _note_suspicious(places: list[_Cell], notes: list[str]) -> None:
 
 
 def _stated_points(notebook: Any) -> set[str]:
-    return {it for cell in notebook.cells for it in POINTS_CALL.findall(cell.source)}
+    return {
+        points for cell in notebook.cells for points in POINTS_CALL.findall(cell.source)
+    }
 
 
 def _note_unknown(places: list[_Cell], notes: list[str]) -> None:
@@ -269,7 +271,7 @@ def _code(
     """Return the code that counts: the lab's setup cells, then the student's."""
     code = [place for place in places if place.cell.cell_type == "code"]
     cells, before = _python_cells(code, notes)
-    added = frozenset(one.number for one in code if one.mark is None) & set(cells)
+    added = frozenset(place.number for place in code if place.mark is None) & set(cells)
     unwritten = _unwritten_names(code, cells, originals)
     whole = Code([*cells.values()], before, added, unwritten)
     needed = without_experiments(whole, find(slug))
@@ -288,7 +290,7 @@ def _python_cells(
     """Return the cells that run, by number, and those that run before each check."""
     cells: dict[int, Cell] = {}
     before: dict[str, frozenset[int]] = {}
-    for place in sorted(code, key=lambda one: not one.is_setup):
+    for place in sorted(code, key=lambda place: not place.is_setup):
         if place.mark and place.mark.is_fixed and not place.is_setup:
             before |= dict.fromkeys(check_ids(place.cell.source), frozenset(cells))
             continue
@@ -308,11 +310,13 @@ def _unwritten_names(
     code: list[_Cell], cells: Mapping[int, Cell], originals: _Originals
 ) -> frozenset[str]:
     """Return the names that the student has not written in their exercise cells."""
-    running = [one for one in code if one.number in cells]
+    running = [place for place in code if place.number in cells]
     unwritten: set[str] = set()
     for name, (original, mark) in originals.items():
         if mark.solution and original.cell_type == "code":
-            theirs = [cells[one.number].source for one in running if one.name == name]
+            theirs = [
+                cells[place.number].source for place in running if place.name == name
+            ]
             unwritten |= _stub_names(original.source, theirs)
     return frozenset(unwritten)
 

@@ -48,11 +48,11 @@ class CheckResult(msgspec.Struct, frozen=True):
     def failures(self) -> list[str]:
         """The failed properties, without values or errors that leak a hidden case."""
         findings = (finding for case in self.cases for finding in case.verdict.findings)
-        found = [
+        failures = [
             f"not met: {finding.claim}" for finding in findings if not finding.holds
         ]
-        found += [one.verdict.stopped for one in self.cases if not one.hidden]
-        return list(dict.fromkeys(filter(None, found)))
+        failures += [case.verdict.stopped for case in self.cases if not case.hidden]
+        return list(dict.fromkeys(filter(None, failures)))
 
 
 class CellNote(msgspec.Struct, frozen=True):

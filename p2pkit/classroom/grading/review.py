@@ -63,9 +63,9 @@ def review_html(source: Any, works: Sequence[tuple[Grade, Path | None]]) -> str:
     slug = works[0][0].result.lab
     body = []
     if rows := [
-        f"{one.result.student},{slug},{name},{one.entry.attempt},,"
-        for one, _ in works
-        for name in one.pending
+        f"{grade.result.student},{slug},{name},{grade.entry.attempt},,"
+        for grade, _ in works
+        for name in grade.pending
     ]:
         text = "\n".join(["student,lab,check,attempt,points,comment", *rows])
         body += ["<p>Copy these rows to your overrides, and fill in the points.</p>"]
@@ -77,7 +77,7 @@ def review_html(source: Any, works: Sequence[tuple[Grade, Path | None]]) -> str:
 
 def _student_html(source: Any, grade: Grade, path: Path | None) -> Iterator[str]:
     yield f"<h2>{escape(grade.result.student)}</h2><section><div>"
-    yield from (f"<p>{escape(one)}</p>" for one in summary(grade, checks=False))
+    yield from (f"<p>{escape(line)}</p>" for line in summary(grade, checks=False))
     try:
         cells = notebooks.notebook(notebooks.content(path)).cells if path else []
     except notebooks.Unreadable:
@@ -98,9 +98,11 @@ def question(source: Any, name: str) -> str:
 
 def mark_scheme(source: Any, name: str) -> str:
     """Return a question's model answer and the teacher's notes on it, as Markdown."""
-    cell = next(one for one in source.cells if _name_of(one) == name)
+    cell = next(cell for cell in source.cells if _name_of(cell) == name)
     lines = cell.source.split("\n")
-    answer = "\n".join("" if any(it in x for it in MARKERS) else x for x in lines)
+    answer = "\n".join(
+        "" if any(marker in line for marker in MARKERS) else line for line in lines
+    )
     if cell.cell_type == "code":
         answer = f"```\n{answer.strip()}\n```"
     notes = split_scheme(_text_above(source, name))[1]
@@ -118,27 +120,33 @@ def _text_above(source: Any, name: str) -> str:
 
 def written_answer(cells: Sequence[Any], name: str, source: Any) -> str:
     """Return a student's text in a manually graded cell, and in new cells beside it."""
-    places = [at for at, cell in enumerate(cells) if _name_of(cell) == name]
+    places = [index for index, cell in enumerate(cells) if _name_of(cell) == name]
     if not places:
         return "(not found; see the other cells)"
-    given = {text for text in _given_texts(source.cells) if text.strip()}
+    lab_texts = {text for text in _given_texts(source.cells) if text.strip()}
 
     def added(beside: Iterable[Any]) -> list[str]:
-        run = takewhile(lambda it: not mark_of(it) and it.source not in given, beside)
+        run = takewhile(
+            lambda cell: not mark_of(cell) and cell.source not in lab_texts, beside
+        )
         return [cell.source for cell in run if cell.source.strip()]
 
     above = reversed(added(reversed(cells[: places[0]])))
     texts = [f"(in a new cell above)\n{text}" for text in above]
-    texts += [cells[at].source for at in places]
-    texts += [f"(in a new cell below)\n{it}" for it in added(cells[places[-1] + 1 :])]
+    texts += [cells[index].source for index in places]
+    texts += [
+        f"(in a new cell below)\n{text}" for text in added(cells[places[-1] + 1 :])
+    ]
     return "\n\n".join(filter(str.strip, texts)).strip() or "(empty)"
 
 
 def other_texts(cells: Sequence[Any], source: Any) -> list[str]:
     """Return what a student wrote outside the manually graded cells of a lab."""
     written = {mark.grade_id for mark in _written_marks(source)}
-    given = {cell.source for cell in source.cells}
-    given_unmarked = _given_texts(one for one in source.cells if mark_of(one) is None)
+    lab_texts = {cell.source for cell in source.cells}
+    given_unmarked = _given_texts(
+        cell for cell in source.cells if mark_of(cell) is None
+    )
 
     def is_students(cell: Any) -> bool:
         mark = mark_of(cell)
@@ -147,7 +155,7 @@ def other_texts(cells: Sequence[Any], source: Any) -> list[str]:
         if mark.grade_id in written:
             return False
         # Some editors let a student type the answer into a locked question.
-        is_edited = cell.cell_type != "code" and cell.source not in given
+        is_edited = cell.cell_type != "code" and cell.source not in lab_texts
         return is_edited or not mark.is_fixed
 
     return [cell.source for cell in cells if cell.source.strip() and is_students(cell)]

@@ -75,7 +75,9 @@ class Settings(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     def due(self, slug: str, students: Iterable[str]) -> datetime | None:
         """Return when a lab is due for a student, or for a team: its latest date."""
         lab = self.lab(slug)
-        extensions = {it.casefold(): one for it, one in lab.extensions.items()}
+        extensions = {
+            student.casefold(): date for student, date in lab.extensions.items()
+        }
         dates = [extensions.get(student.casefold(), lab.due) for student in students]
         known = [self.local(date) for date in dates if date]
         return max(known, default=None) if all(dates) else None  # none is the latest
@@ -101,21 +103,21 @@ class Settings(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
                 raise LabError(reason)
         for slug in slugs:
             lab = self.lab(slug)
-            if len({extension.casefold() for extension in lab.extensions}) < len(
+            if len({student.casefold() for student in lab.extensions}) < len(
                 lab.extensions
             ):
                 reason = f"the extensions of {slug} name a student twice: remove one"
                 raise LabError(reason)
-            paired = [one for pair in lab.pairs or () for one in pair]
-            for one in [*paired, *lab.extensions]:
-                if students is not None and one not in students:
-                    reason = f"the settings name {one!r}, who is not on the roster"
+            paired = [student for pair in lab.pairs or () for student in pair]
+            for student in [*paired, *lab.extensions]:
+                if students is not None and student not in students:
+                    reason = f"the settings name {student!r}, who is not on the roster"
                     raise LabError(reason)
-                if students is None and not STUDENT.fullmatch(one):
-                    reason = f"the settings name {one!r}, which is not a valid id"
+                if students is None and not STUDENT.fullmatch(student):
+                    reason = f"the settings name {student!r}, which is not a valid id"
                     raise LabError(reason)
-                if [*map(str.casefold, paired)].count(one.casefold()) > 1:
-                    reason = f"the settings put {one!r} in several pairs for {slug}"
+                if [*map(str.casefold, paired)].count(student.casefold()) > 1:
+                    reason = f"the settings put {student!r} in several pairs for {slug}"
                     raise LabError(reason)
 
 
@@ -160,8 +162,8 @@ def _with_times(value: Any, is_time: bool = False) -> Any:
     """Return TOML data with due dates as times; a date means the end of its day."""
     if isinstance(value, dict):
         return {
-            key: _with_times(one, is_time or key in ("due", "extensions"))
-            for key, one in value.items()
+            key: _with_times(child, is_time or key in ("due", "extensions"))
+            for key, child in value.items()
         }
     if is_time and isinstance(value, str) and re.match(r"\d{4}-\d\d-\d\d", value):
         is_date = len(value) == len("2026-11-05")

@@ -70,8 +70,8 @@ class Program:
         ]
         self._add_modifications()
         self._writers: dict[str, list[int]] = defaultdict(list)
-        for index, one in enumerate(self.statements):
-            for name in one.writes:
+        for index, statement in enumerate(self.statements):
+            for name in statement.writes:
                 self._writers[name].append(index)
 
     def slice(
@@ -98,35 +98,37 @@ class Program:
         end = len(self.statements)
         todo = [(name, end, False) for name in names]
         kept: set[int] = set()
-        seen: set[tuple[str, int]] = set()
+        visited: set[tuple[str, int]] = set()
         late: set[str] = set()
 
         def keep(index: int) -> None:
             if index not in kept:
                 kept.add(index)
-                one = self.statements[index]
-                todo.extend((name, index, False) for name in one.reads)
-                todo.extend((name, end, True) for name in one.reads_later - late)
-                late.update(one.reads_later)
+                statement = self.statements[index]
+                todo.extend((name, index, False) for name in statement.reads)
+                todo.extend((name, end, True) for name in statement.reads_later - late)
+                late.update(statement.reads_later)
 
-        for index, one in enumerate(self.statements):
-            if one.cell in whole:
+        for index, statement in enumerate(self.statements):
+            if statement.cell in whole:
                 keep(index)
         todo.append((ANY, end, True))
         while todo:
             # A function may be called at any time, so all values of its globals count.
             name, before, every = todo.pop()
             writers = self._writers.get(name, [])
-            for at in reversed(range(bisect_left(writers, before))):
-                one = self.statements[writers[at]]
-                is_ignored = one.cell in overriding and name in one.binds & names
-                if is_ignored or (within is not None and one.cell not in within):
+            for position in reversed(range(bisect_left(writers, before))):
+                statement = self.statements[writers[position]]
+                is_ignored = (
+                    statement.cell in overriding and name in statement.binds & names
+                )
+                if is_ignored or (within is not None and statement.cell not in within):
                     continue
-                if not every and (name, at) in seen:
+                if not every and (name, position) in visited:
                     break
-                seen.add((name, at))
-                keep(writers[at])
-                if not every and name in one.binds:
+                visited.add((name, position))
+                keep(writers[position])
+                if not every and name in statement.binds:
                     break
         return [self.statements[index] for index in sorted(kept)]
 
@@ -150,7 +152,9 @@ class Program:
         >>> Program(cells).outdated_classes()
         {'B': 'A'}
         """
-        last = {name: it for it in self.statements for name in it.binds}
+        last = {
+            name: statement for statement in self.statements for name in statement.binds
+        }
         bound: dict[str, Statement] = {}
         causes: dict[Statement, str] = {}
         for statement in self.statements:
@@ -163,7 +167,11 @@ class Program:
                 ):
                     causes[statement] = name
             bound |= dict.fromkeys(statement.binds, statement)
-        return {name: causes[it] for name, it in last.items() if it in causes}
+        return {
+            name: causes[statement]
+            for name, statement in last.items()
+            if statement in causes
+        }
 
     def text(self, cell: int, statements: Iterable[Statement]) -> str:
         """Return a cell with only some of its statements, each on its own lines."""
@@ -189,18 +197,19 @@ class Program:
             yield number, lines[number][begin:end]
 
     def _analyzed(self, cell: int, node: ast.stmt) -> Statement:
-        one = Statement(cell, node, _bound_names(node))
+        statement = Statement(cell, node, _bound_names(node))
         text = b"\n".join(part for _, part in self._parts(cell, node)).decode()
         try:
             top = symtable.symtable(text, "<cell>", "exec")
         except (SyntaxError, RecursionError, MemoryError):
-            one.writes = set(one.binds)  # compiling the cell reports the error
-            return one
+            # Compiling the cell reports the error.
+            statement.writes = set(statement.binds)
+            return statement
         for symbol in top.get_symbols():
             if symbol.is_assigned() or symbol.is_imported():
-                one.writes.add(symbol.get_name())
+                statement.writes.add(symbol.get_name())
             if symbol.is_referenced():
-                one.reads.add(symbol.get_name())
+                statement.reads.add(symbol.get_name())
         tables = [(table, False) for table in top.get_children()]
         while tables:
             table, later = tables.pop()
@@ -208,17 +217,21 @@ class Program:
             later |= isinstance(table, symtable.Function) and not is_inline
             tables += [(child, later) for child in table.get_children()]
             for symbol in filter(symtable.Symbol.is_global, table.get_symbols()):
-                (one.reads_later if later else one.reads).add(symbol.get_name())
+                (statement.reads_later if later else statement.reads).add(
+                    symbol.get_name()
+                )
                 if symbol.is_assigned() or symbol.is_imported():
-                    (one.writes_later if later else one.writes).add(symbol.get_name())
+                    (statement.writes_later if later else statement.writes).add(
+                        symbol.get_name()
+                    )
         if isinstance(node, ast.Import):  # "import a.b" adds to an earlier "import a.c"
-            one.binds.clear()
+            statement.binds.clear()
         for part in _executed_nodes(node):
             if isinstance(part, ast.AugAssign):
-                one.reads |= _root(part.target)
+                statement.reads |= _root(part.target)
         if isinstance(node, ast.For):
-            one.reads -= _names(node.target) - _names(node.iter)
-        return one
+            statement.reads -= _names(node.target) - _names(node.iter)
+        return statement
 
     def _add_modifications(self) -> None:
         """Add what statements modify in place: directly, by an alias, or by a call."""
@@ -260,13 +273,13 @@ def imported(sources: Iterable[str]) -> list[str]:
     """
     names: set[str] = set()
     for source in sources:
-        for one in ast.walk(ast.parse(source)):
-            if isinstance(one, ast.Import):
-                names |= {alias.name for alias in one.names}
-            elif isinstance(one, ast.ImportFrom) and one.module and not one.level:
+        for node in ast.walk(ast.parse(source)):
+            if isinstance(node, ast.Import):
+                names |= {alias.name for alias in node.names}
+            elif isinstance(node, ast.ImportFrom) and node.module and not node.level:
                 # What is imported may be a module, too.
-                names |= {f"{one.module}.{alias.name}" for alias in one.names}
-                names.add(one.module)
+                names |= {f"{node.module}.{alias.name}" for alias in node.names}
+                names.add(node.module)
     return sorted(names)
 
 
@@ -274,11 +287,11 @@ def _executed_nodes(node: ast.AST) -> Iterator[ast.AST]:
     """Yield the AST nodes that run with a statement: all but function bodies."""
     todo = [node]
     while todo:
-        yield (one := todo.pop())
-        if isinstance(one, FUNCTIONS):
-            todo += [one.args, *getattr(one, "decorator_list", ())]
+        yield (current := todo.pop())
+        if isinstance(current, FUNCTIONS):
+            todo += [current.args, *getattr(current, "decorator_list", ())]
         else:
-            todo += reversed(list(ast.iter_child_nodes(one)))
+            todo += reversed(list(ast.iter_child_nodes(current)))
 
 
 def _add_effects(one: Statement, modules: set[str]) -> None:
@@ -325,14 +338,14 @@ def _modified_by_call(
         arguments = [*node.args, *(keyword.value for keyword in node.keywords)]
     todo = todo.union(*map(_root, getattr(node, "decorator_list", ())))
     changed = set[str]()
-    seen = set(todo)
+    visited = set(todo)
     while todo:
-        for one in defined.get(todo.pop(), ()):
-            changed |= one.writes_later
-            if one.modifies_arguments:
+        for definition in defined.get(todo.pop(), ()):
+            changed |= definition.writes_later
+            if definition.modifies_arguments:
                 changed = changed.union(*map(_root, arguments))
-            todo |= one.reads_later - seen
-            seen |= one.reads_later
+            todo |= definition.reads_later - visited
+            visited |= definition.reads_later
     return changed
 
 
@@ -361,16 +374,16 @@ def _root(node: ast.AST) -> set[str]:
 
 
 def _names(node: ast.AST) -> set[str]:
-    return {one.id for one in ast.walk(node) if isinstance(one, ast.Name)}
+    return {part.id for part in ast.walk(node) if isinstance(part, ast.Name)}
 
 
 def _bound_names(node: ast.AST) -> set[str]:
     """Return the names that a statement binds unconditionally."""
     match node:
         case ast.ImportFrom(names=names):
-            return {name.asname or name.name for name in names}
+            return {alias.asname or alias.name for alias in names}
         case ast.Import(names=names):
-            return {(name.asname or name.name).partition(".")[0] for name in names}
+            return {(alias.asname or alias.name).partition(".")[0] for alias in names}
         case ast.Assign(targets=targets):
             return {target.id for target in targets if isinstance(target, ast.Name)}
         case ast.FunctionDef() | ast.AsyncFunctionDef() | ast.ClassDef():

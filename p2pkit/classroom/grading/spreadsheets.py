@@ -40,22 +40,22 @@ def grades_table(grades: Sequence[Grade], roster: Roster | None = None) -> Table
     Checks of different labs share a column if they share a number. The roster's own
     columns follow the notes; then, if any grade has them, lateness and overrides.
     """
-    checks = {check.id for one in grades for check in one.result.checks}
+    checks = {check.id for grade in grades for check in grade.result.checks}
     ids = sorted(checks, key=_check_order)
     people = IdentityColumns(roster)
     is_adjusted = any(
-        one.late or one.steps or one.comments or one.entry.team or one.pending
-        for one in grades
+        grade.late or grade.steps or grade.comments or grade.entry.team or grade.pending
+        for grade in grades
     )
     more = ["automatic", "late", "team", "changes", "comments"] if is_adjusted else []
     table = [["student", "lab", "points", "of", *ids, "notes", *people.headings, *more]]
     for grade in grades:
-        one = grade.result
-        graded = [it for it in one.checks if it.id not in grade.pending]
-        earned = {it.id: f"{it.earned:g}" for it in graded}
-        row = [one.student, one.lab, _points(one), f"{one.points:g}"]
+        result = grade.result
+        graded = [check for check in result.checks if check.id not in grade.pending]
+        earned = {check.id: f"{check.earned:g}" for check in graded}
+        row = [result.student, result.lab, _points(result), f"{result.points:g}"]
         row += [earned.get(check_id, "") for check_id in ids]
-        row += [one.refused or f"{len(one.notes)}", *people.cells(one.student)]
+        row += [result.refused or f"{len(result.notes)}", *people.cells(result.student)]
         if is_adjusted:
             row += [_points(grade.entry.record.result), grade.late]
             row += [" ".join(grade.entry.team), "; ".join(grade.steps)]
@@ -114,7 +114,11 @@ def term_table(
         results[student][slug] = grade.result
     slugs = in_order(set(unassigned).union(*results.values()))
     weights = {slug: settings.lab(slug).weight for slug in slugs}
-    names = {it.id: full_name(roster, it) for it in roster.students} if roster else {}
+    names = (
+        {student.id: full_name(roster, student) for student in roster.students}
+        if roster
+        else {}
+    )
     table = [["student", "name", *slugs, "total", "notes"]]
     for student in sorted({*names, *results}):
         own = results[student]
@@ -188,7 +192,9 @@ class IdentityColumns:
     def __init__(self, roster: Roster | None) -> None:
         headings = roster.headings if roster else ()
         self.columns = [
-            n for n, one in enumerate(headings) if plain_word(one) in IDENTITY_HEADINGS
+            n
+            for n, heading in enumerate(headings)
+            if plain_word(heading) in IDENTITY_HEADINGS
         ]
         self.headings = [headings[n] for n in self.columns]
         self._rows = (
@@ -248,7 +254,7 @@ def _add_case(suite: ElementTree.Element, check: CheckResult, of: Result) -> Non
 
 def _check_order(check_id: str) -> tuple[bool, list[int], str]:
     """Sort checks by their numbers, and written answers after them."""
-    numbers = [int(one) for one in re.findall(r"\d+", check_id)]
+    numbers = [int(digits) for digits in re.findall(r"\d+", check_id)]
     return not check_id[:1].isdigit(), numbers, check_id
 
 

@@ -130,7 +130,7 @@ class Collection:
 
     def collect(self, paths: Sequence[Path]) -> list[Attempt]:
         """Return the attempts in notebooks, archives and folders, assigned or not."""
-        parents = Counter(one.absolute().parent for one in paths)
+        parents = Counter(path.absolute().parent for path in paths)
         for path in sorted({*paths}):
             self._download = path
             before = len(self.remarks)
@@ -140,18 +140,18 @@ class Collection:
                 self._read_path(path, has_siblings=parents[path.absolute().parent] > 1)
             self.remarks_of[path] = self.remarks[before:]
         attempts: dict[str, Attempt] = {}
-        for one in self._attempts():
-            attempts[one.id] = merged(attempts.get(one.id), one)
+        for attempt in self._attempts():
+            attempts[attempt.id] = merged(attempts.get(attempt.id), attempt)
         return list(attempts.values())
 
     def latest(self, paths: Sequence[Path], settings: Settings) -> list[Submission]:
         """Return the submissions that count in some paths, without a ledger."""
         attempts = self.collect(paths)
-        pairs = {it: settings.lab(it).pairs or () for it in self.slugs}
+        pairs = {slug: settings.lab(slug).pairs or () for slug in self.slugs}
         # Nothing is graded, so a download is taken to be for all labs in it.
         downloads = {
-            id_: structs.replace(one, labs=one.holds)
-            for id_, one in self.downloads.items()
+            id_: structs.replace(download, labs=download.holds)
+            for id_, download in self.downloads.items()
         }
         chooser = Chooser(attempts, downloads, self.register, settings, pairs)
         why = chooser.unsettled
@@ -161,26 +161,32 @@ class Collection:
             if counts := history.counts:
                 works.append(history.submission(student, counts.path))
                 text = f"superseded; {counts.path} counts for {student}"
-            for one in (it for it in history.attempts if it != counts):
-                why.setdefault(one.id, text)
-        for one in attempts:
-            text = why.get(one.id, f"superseded; {one.path} has the same content")
-            files = one.sightings if one.id in why else one.sightings[:-1]
-            self.remarks += [Remark(Path(it.path), text) for it in files]
+            for attempt in (other for other in history.attempts if other != counts):
+                why.setdefault(attempt.id, text)
+        for attempt in attempts:
+            text = why.get(
+                attempt.id, f"superseded; {attempt.path} has the same content"
+            )
+            files = attempt.sightings if attempt.id in why else attempt.sightings[:-1]
+            self.remarks += [Remark(Path(sighting.path), text) for sighting in files]
         return works
 
     def _attempts(self) -> Iterator[Attempt]:
         """Yield an attempt for each submission, and remark on its other files."""
         submissions = defaultdict(list)
         places = defaultdict(set)
-        for _, one in sorted(self._candidates.items()):
-            label = one.label
-            if not label.platform and one.rank[0]:
-                places[one.download, one.slug, label.text.casefold()].add(one.folder)
-            submissions[one.folder, one.slug, label.text, label.when].append(one)
+        for _, candidate in sorted(self._candidates.items()):
+            label = candidate.label
+            if not label.platform and candidate.rank[0]:
+                places[candidate.download, candidate.slug, label.text.casefold()].add(
+                    candidate.folder
+                )
+            submissions[
+                candidate.folder, candidate.slug, label.text, label.when
+            ].append(candidate)
         downloads = defaultdict(list)  # by folder
         for files in submissions.values():
-            best = max(files, key=lambda one: one.rank)
+            best = max(files, key=lambda candidate: candidate.rank)
             # Without a roster, "ada/mine" and "ben/mine" both give the id "mine".
             if len(places[best.download, best.slug, best.label.text.casefold()]) > 1:
                 why = f"several different submitters match {best.label.text}"
@@ -205,17 +211,19 @@ class Collection:
         except Unassigned as error:
             problem = str(error)
         hashed = _hash_of(best.file)
-        tied = [it.file for it in files if it.rank[:2] == best.rank[:2]]
-        seen = Sighting(
+        tied = [
+            candidate.file for candidate in files if candidate.rank[:2] == best.rank[:2]
+        ]
+        sighting = Sighting(
             best.file.lstat().st_mtime,
             label.when,
             label,
             str(best.file),
             is_zipped=self._files.is_unpacked(best.file),
             dated=best.dated,
-            rivals=tuple(it.name for it in tied if _hash_of(it) != hashed),
+            rivals=tuple(file.name for file in tied if _hash_of(file) != hashed),
         )
-        sightings = (_encodable(seen),)
+        sightings = (_encodable(sighting),)
         return Attempt(best.slug, hashed, sightings, students, problem=problem)
 
     def _remark_on_others(
@@ -223,15 +231,15 @@ class Collection:
     ) -> None:
         owners = self.register.listed(best.label, best.slug) or attempt.students
         who = " and ".join(owners) or best.label.text
-        for one in (it for it in files if it.file != best.file):
-            how = "submitted twice" if one.rank == best.rank else "superseded"
-            how = how if one.rank[-1] else "a copy"
-            self._remark(one.file, f"{how}; {best.file} counts for {who}")
-            self.remarks_of[one.download].append(self.remarks[-1])
+        for other in (candidate for candidate in files if candidate.file != best.file):
+            how = "submitted twice" if other.rank == best.rank else "superseded"
+            how = how if other.rank[-1] else "a copy"
+            self._remark(other.file, f"{how}; {best.file} counts for {who}")
+            self.remarks_of[other.download].append(self.remarks[-1])
 
     def _add_download(self, folder: Path, attempts: list[Attempt]) -> Iterator[Attempt]:
         """Record a platform's download, and yield its attempts with its id."""
-        id_ = download_id((one, one.sightings[0]) for one in attempts)
+        id_ = download_id((attempt, attempt.sightings[0]) for attempt in attempts)
         saved = self._archives.get(folder, folder)
         name = (
             saved.relative_to(Path.cwd()) if saved.is_relative_to(Path.cwd()) else saved
@@ -239,13 +247,13 @@ class Collection:
         download = Download(
             str(name).encode("utf-8", "replace").decode(),
             saved.stat().st_mtime,
-            holds=tuple(sorted({one.lab for one in attempts})),
+            holds=tuple(sorted({attempt.lab for attempt in attempts})),
         )
         copies = download, self.downloads.get(id_, download)
-        self.downloads[id_] = min(copies, key=lambda one: one.time_s)
+        self.downloads[id_] = min(copies, key=lambda download: download.time_s)
         for attempt in attempts:
-            seen = structs.replace(attempt.sightings[0], download=id_)
-            yield structs.replace(attempt, sightings=(seen,))
+            sighting = structs.replace(attempt.sightings[0], download=id_)
+            yield structs.replace(attempt, sightings=(sighting,))
 
     def _read_path(self, path: Path, *, has_siblings: bool) -> None:
         """Read a path from the command line: a whole download, or one submission."""
@@ -287,8 +295,8 @@ class Collection:
         """Read a folder whose entries were named by a platform or by the teacher."""
         labels = self._labels(entries)
         rest = [entry for entry in entries if entry not in labels]
-        inner = [one for one in rest if is_folder(one) or is_archive(one)]
-        students = [one for one in inner if self._is_student_folder(one)]
+        inner = [path for path in rest if is_folder(path) or is_archive(path)]
+        students = [path for path in inner if self._is_student_folder(path)]
         for path, label in labels.items():  # all teams of ILIAS are of one download
             is_team = label.platform == "ilias" and folder.name.startswith("Team ")
             self._add_candidates(path, label, folder.parent if is_team else folder)
@@ -322,14 +330,16 @@ class Collection:
         if self.register.roster or path.name in self.slugs:
             return False
         entries = self._files.entries(path)
-        for one in [it for it in entries if it.name in self.slugs and is_folder(it)]:
-            entries = [*entries, *self._files.entries(one)]  # nbgrader's layout
+        for lab_folder in [
+            entry for entry in entries if entry.name in self.slugs and is_folder(entry)
+        ]:
+            entries = [*entries, *self._files.entries(lab_folder)]  # nbgrader's layout
         labels = self._labels(entries)
         own = [entry for entry in entries if entry not in labels]
         if is_archive(path):  # "lab1_ada.ipynb" and "lab1_ben.ipynb" in one zip
-            names = [one.name for one in own if NOTEBOOK.fullmatch(one.name)]
+            names = [entry.name for entry in own if NOTEBOOK.fullmatch(entry.name)]
             return any(FILLER_WORDS.fullmatch(self._name_stem(name)) for name in names)
-        is_work = [NOTEBOOK.fullmatch(one.name) or is_archive(one) for one in own]
+        is_work = [NOTEBOOK.fullmatch(entry.name) or is_archive(entry) for entry in own]
         return any(is_work) and not (labels and len(own) < len(labels))
 
     def _read_loose_file(self, path: Path, folder: Path) -> None:
@@ -343,7 +353,9 @@ class Collection:
             if FILLER_WORDS.fullmatch(label.text):
                 # No id in the name: use the folder's.
                 above = (folder.absolute(), *folder.absolute().parents)
-                owner = next(one for one in above if one.name not in self.slugs)
+                owner = next(
+                    ancestor for ancestor in above if ancestor.name not in self.slugs
+                )
                 label = _plain_label(owner)
             elif self.register.roster:
                 label = label._replace(text=path.name)
@@ -386,14 +398,14 @@ class Collection:
     def _remark_on_unread(self, path: Path, label: Label, files: list[Path]) -> None:
         """Say why a submission has no notebook, or which of its parts may hide one."""
         is_receipt = label.platform and not label.own and not is_folder(path)
-        if any(NOTEBOOK.fullmatch(one.name) for one in files):
+        if any(NOTEBOOK.fullmatch(file.name) for file in files):
             for file in filter(is_archive, files):
                 self._remark(file, "a zip file inside a student's zip file is not read")
         elif files:
             first = files[0]
             if not is_receipt and first.name != "onlinetext.html":
                 self._remark(first, file_type_error(first) or "not a notebook (.ipynb)")
-        elif not any(it.path.is_relative_to(path) for it in self.remarks) and (
+        elif not any(remark.path.is_relative_to(path) for remark in self.remarks) and (
             is_archive(path) or any(path.iterdir())
         ):
             self._remark(path, "it holds only hidden files or empty folders")
@@ -425,7 +437,9 @@ class Collection:
             data = content(file)
         except Unreadable:
             data = b""  # grading it reports why
-        opened = {one for one in self.slugs if f"{one}.open(globals(".encode() in data}
+        opened = {
+            slug for slug in self.slugs if f"{slug}.open(globals(".encode() in data
+        }
         if len(opened) == 1:
             return opened.pop()
         folders = [

@@ -67,9 +67,11 @@ def _transformed(source: str) -> str:
 def _without_magics(source: str, tree: ast.Module) -> str:
     """Replace the calls of ``get_ipython()`` methods that magics were turned into."""
     lines = [line.encode() for line in source.split("\n")]
-    alone = {one.value for one in ast.walk(tree) if isinstance(one, ast.Expr)}
-    calls = [one for one in ast.walk(tree) if isinstance(one, ast.Call)]
-    for call in sorted(calls, key=lambda it: (it.lineno, it.col_offset), reverse=True):
+    alone = {node.value for node in ast.walk(tree) if isinstance(node, ast.Expr)}
+    calls = [node for node in ast.walk(tree) if isinstance(node, ast.Call)]
+    for call in sorted(
+        calls, key=lambda call: (call.lineno, call.col_offset), reverse=True
+    ):
         if call.end_lineno == call.lineno and (code := _code_of(call)):
             line = lines[call.lineno - 1]
             before, after = line[: call.col_offset], line[call.end_col_offset :]

@@ -29,10 +29,10 @@ class Interval(NamedTuple):
     def text(self, settings: Settings) -> str:
         """Return the interval as it follows the word "submitted"."""
         first, last = (
-            f"{datetime.fromtimestamp(it, settings.zone):%Y-%m-%d %H:%M}"
-            if abs(it) < inf
+            f"{datetime.fromtimestamp(time_s, settings.zone):%Y-%m-%d %H:%M}"
+            if abs(time_s) < inf
             else ""
-            for it in self
+            for time_s in self
         )
         if first and last:
             return f"at {first}" if first == last else f"between {first} and {last}"
@@ -71,30 +71,32 @@ class Upload(NamedTuple):
 def named_uploads(attempt: Attempt, settings: Settings) -> Iterator[Upload]:
     """Yield the uploads that an attempt's file names show, oldest first."""
     sightings = defaultdict(list)
-    for seen in attempt.sightings:
-        sightings[unix_time(seen.when, settings), upload_number(seen)].append(seen)
-    for (at, number), same in sorted(sightings.items()):
-        time = Interval(at, at) if at else None
-        is_late = any(  # a download that drops the mark may be wrong
-            seen.label.is_late and upload_number(seen) <= number
-            for seen in attempt.sightings
+    for sighting in attempt.sightings:
+        sightings[unix_time(sighting.when, settings), upload_number(sighting)].append(
+            sighting
         )
-        date = min(file_date(seen, settings) for seen in same)
+    for (time_s, number), same in sorted(sightings.items()):
+        time = Interval(time_s, time_s) if time_s else None
+        is_late = any(  # a download that drops the mark may be wrong
+            sighting.label.is_late and upload_number(sighting) <= number
+            for sighting in attempt.sightings
+        )
+        date = min(file_date(sighting, settings) for sighting in same)
         yield Upload(attempt, time, number, is_late, date)
 
 
 def first_upload(last: Upload, uploads: Sequence[Upload]) -> Upload:
-    """Return the upload whose time holds: the file's first since any other file.
+    """Return the upload whose time counts: the file's first after any other file.
 
-    One that may have been replaced before `last` only widens the interval.
+    An upload that may have been replaced before `last` only widens the interval.
     """
     held = last
     content = last.attempt.content
-    others = [it for it in uploads if it.attempt.content != content]
+    others = [upload for upload in uploads if upload.attempt.content != content]
     for upload in uploads:
         if upload.attempt.content != content or upload == last:
             continue
-        if any(upload.precedes(it) and it.precedes(last) for it in others):
+        if any(upload.precedes(other) and other.precedes(last) for other in others):
             continue
         if held.time and upload.time:
             earliest = min(held.time.earliest, upload.time.earliest)
@@ -110,7 +112,9 @@ def first_upload(last: Upload, uploads: Sequence[Upload]) -> Upload:
 
 
 def _has_none_between(first: Upload, last: Upload, others: Sequence[Upload]) -> bool:
-    return all(it.precedes(first) or last.precedes(it) for it in others if it.time)
+    return all(
+        other.precedes(first) or last.precedes(other) for other in others if other.time
+    )
 
 
 def upload_number(seen: Sighting) -> int:

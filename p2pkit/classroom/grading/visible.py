@@ -83,7 +83,7 @@ class VisibleRun(msgspec.Struct, frozen=True):
     @property
     def failed_checks(self) -> list[CheckRun]:
         """The checks that did not earn all their points."""
-        return [one for one in self.checks or () if one.earned < one.points]
+        return [check for check in self.checks or () if check.earned < check.points]
 
     def summary(self, check_count: int) -> str:
         """Return how many of the lab's checks passed; one without a verdict did not."""
@@ -249,10 +249,10 @@ def _read_report(path: Path, walls: tuple[str, ...]) -> VisibleRun:
     except (Unreadable, ElementTree.ParseError, ValueError, msgspec.MsgspecError):
         return VisibleRun(stopped="its kernel ended without a report", walls=walls)
     failures = [
-        CellRun(number, _last_line(found))
+        CellRun(number, _last_line(element))
         for number, cell in enumerate(cells, start=1)
         for kind in ("failure", "error")
-        if (found := cell.find(kind)) is not None
+        if (element := cell.find(kind)) is not None
     ]
     failed = len(failures)
     ran = len(cells) - failed
@@ -261,17 +261,17 @@ def _read_report(path: Path, walls: tuple[str, ...]) -> VisibleRun:
 
 def _read_checks(report: ElementTree.Element) -> tuple[CheckRun, ...]:
     """Return the first verdict of each check in a report."""
-    found: dict[str, CheckRun] = {}
-    for one in report.iterfind(".//property[@name='p2pkit_check']"):
-        check = msgspec.json.decode(one.get("value", ""), type=CheckRun)
-        found.setdefault(check.id, check)
-    return tuple(found.values())
+    checks: dict[str, CheckRun] = {}
+    for element in report.iterfind(".//property[@name='p2pkit_check']"):
+        check = msgspec.json.decode(element.get("value", ""), type=CheckRun)
+        checks.setdefault(check.id, check)
+    return tuple(checks.values())
 
 
 def _last_line(found: ElementTree.Element) -> str:
     """Return a traceback's final error line, skipping nbval's trailing text."""
     # The message may be truncated in the middle, with a line that says so.
     text = COLORS.sub("", found.text or found.get("message") or "")
-    lines = [one.strip() for one in text.splitlines() if one.strip()]
+    lines = [line.strip() for line in text.splitlines() if line.strip()]
     errors = [line for line in lines if ERROR.match(line)]
     return (errors or lines or ["it failed"])[-1][:MAX_ERROR_CHARS]

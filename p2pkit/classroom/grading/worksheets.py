@@ -81,14 +81,16 @@ class _Snapshot(NamedTuple):
     stale: frozenset[float] = frozenset()  # in older ones
 
     def before_download(self, times: frozenset[float]) -> set[float]:
-        return {at for at in times if at + MARGIN_S <= self.download_s}
+        return {time_s for time_s in times if time_s + MARGIN_S <= self.download_s}
 
     def with_times(self, times: list[_Listed]) -> _Snapshot:
         """Add listed times; a worksheet from after the download beats the others."""
-        stale = frozenset(at for at, lead_s in times if lead_s > MAX_LEAD_S)
-        listed = frozenset(at for at, lead_s in times if lead_s <= TRANSFER_S)
+        stale = frozenset(time_s for time_s, lead_s in times if lead_s > MAX_LEAD_S)
+        listed = frozenset(time_s for time_s, lead_s in times if lead_s <= TRANSFER_S)
         if not self.before_download(listed):
-            listed = frozenset(at for at, lead_s in times if lead_s <= MAX_LEAD_S)
+            listed = frozenset(
+                time_s for time_s, lead_s in times if lead_s <= MAX_LEAD_S
+            )
         return self._replace(listed=listed, stale=stale)
 
 
@@ -116,9 +118,9 @@ class Worksheets:
         paired = []
         for attempt in attempts:
             added = {
-                structs.replace(seen, when=when, worksheet_s=saved_s)
-                for seen in attempt.sightings
-                if seen.download in wanted
+                structs.replace(sighting, when=when, worksheet_s=saved_s)
+                for sighting in attempt.sightings
+                if sighting.download in wanted
             }
             sightings = tuple(sorted({*attempt.sightings, *added}))
             paired.append(structs.replace(attempt, sightings=sightings))
@@ -126,26 +128,32 @@ class Worksheets:
 
     def uploads(self, attempts: list[Attempt]) -> list[Upload]:
         """Return the uploads of some paired attempts, oldest first."""
-        snapshots = [it for attempt in attempts for it in self._snapshots(attempt)]
-        snapshots.sort(key=lambda it: it.download_s)
+        snapshots = [
+            snapshot for attempt in attempts for snapshot in self._snapshots(attempt)
+        ]
+        snapshots.sort(key=lambda snapshot: snapshot.download_s)
         uploads = [self._upload(snapshot, snapshots) for snapshot in snapshots]
         uploads = [_without_shared_time(upload, uploads) for upload in uploads]
         # Several downloads have the same upload.
-        return [*{(it.attempt.id, it.time): it for it in uploads}.values()]
+        return [
+            *{(upload.attempt.id, upload.time): upload for upload in uploads}.values()
+        ]
 
     def remark(self, counts: Attempt, uploads: Sequence[Upload]) -> str:
-        """Return what today's worksheet says that none of the uploads explains."""
+        """Return a remark if the uploads do not explain the current worksheet."""
         text = self._listed_today(counts)
         if text == "":
             return f"{NOT_LISTED}, or decide under [attempts]"
         if (when := text or counts.label.when) and not parse_time(when):
             advice = "use an English download that no spreadsheet has saved"
             return f"the time {when!r} has an unknown or ambiguous format; {advice}"
-        at = unix_time(text or "", self.settings)
+        listed_s = unix_time(text or "", self.settings)
         downloads_s = [
-            it.date for it in uploads if it.attempt.label.platform == "moodle"
+            upload.date
+            for upload in uploads
+            if upload.attempt.label.platform == "moodle"
         ]
-        if not at or at + MARGIN_S <= max(downloads_s, default=inf):
+        if not listed_s or listed_s + MARGIN_S <= max(downloads_s, default=inf):
             return ""
         advice = (
             'if that upload is no notebook, mark an attempt "counts" under [attempts]'
@@ -154,7 +162,9 @@ class Worksheets:
 
     def is_early(self, attempt: Attempt) -> bool:
         """Return whether an attempt's worksheets were all saved before its download."""
-        leads_s = [self._lead_s(seen) for seen in attempt.sightings if seen.when]
+        leads_s = [
+            self._lead_s(sighting) for sighting in attempt.sightings if sighting.when
+        ]
         return TRANSFER_S < min(leads_s, default=0) <= MAX_LEAD_S
 
     def possible_copies(self, attempts: Iterable[Attempt]) -> Iterator[Download]:
@@ -167,19 +177,26 @@ class Worksheets:
         """
         packed: dict[str, float] = defaultdict(float)  # its newest file, by download
         listed = set()
-        for seen in (it for attempt in attempts for it in attempt.sightings):
-            if seen.label.platform == "moodle" and seen.download in self.downloads:
-                dated_s = unix_time(seen.dated, self.settings)
-                packed[seen.download] = max(packed[seen.download], dated_s)
-                listed.add(unix_time(seen.when, self.settings))
+        for sighting in (
+            sighting for attempt in attempts for sighting in attempt.sightings
+        ):
+            if (
+                sighting.label.platform == "moodle"
+                and sighting.download in self.downloads
+            ):
+                dated_s = unix_time(sighting.dated, self.settings)
+                packed[sighting.download] = max(packed[sighting.download], dated_s)
+                listed.add(unix_time(sighting.when, self.settings))
         for id_, packed_s in sorted(packed.items()):
             download = self.downloads[id_]
             if download.is_stated or abs(download.time_s - packed_s) <= TRANSFER_S:
                 continue
-            newer = [self.downloads[it] for it in packed if packed[it] > packed_s]
-            known = listed | {it.time_s for it in newer}
+            newer = [
+                self.downloads[other] for other in packed if packed[other] > packed_s
+            ]
+            known = listed | {other.time_s for other in newer}
             earliest_s = max(0, packed_s - MAX_ZONE_OFFSET_S - MARGIN_S)
-            if any(earliest_s < at < download.time_s for at in known):
+            if any(earliest_s < time_s < download.time_s for time_s in known):
                 yield download
 
     def _upload(self, snapshot: _Snapshot, snapshots: list[_Snapshot]) -> Upload:
@@ -212,31 +229,36 @@ class Worksheets:
 
     def _snapshots(self, attempt: Attempt) -> list[_Snapshot]:
         times: dict[_Snapshot, list[_Listed]] = {}
-        for seen in attempt.sightings:
-            at = unix_time(seen.when, self.settings)
-            if download := self.downloads.get(seen.download):
+        for sighting in attempt.sightings:
+            listed_s = unix_time(sighting.when, self.settings)
+            if download := self.downloads.get(sighting.download):
                 snapshot = _Snapshot(download.time_s, attempt)
-            elif at:  # a migrated result has only its time
-                snapshot = _Snapshot(at + MARGIN_S, attempt)
+            elif listed_s:  # a migrated result has only its time
+                snapshot = _Snapshot(listed_s + MARGIN_S, attempt)
             else:
                 continue
             listed = times.setdefault(snapshot, [])
-            if at:
-                listed.append(_Listed(at, self._lead_s(seen)))
-        snapshots = [one.with_times(listed) for one, listed in times.items()]
+            if listed_s:
+                listed.append(_Listed(listed_s, self._lead_s(sighting)))
+        snapshots = [snapshot.with_times(listed) for snapshot, listed in times.items()]
         return snapshots or [_Snapshot(inf, attempt)]
 
     def _needing_worksheet(self, attempts: list[Attempt]) -> set[str]:
         """Return the newest download, and those that have no worksheet of their own."""
         sightings = [
-            it for attempt in attempts for it in attempt.sightings if it.download
+            sighting
+            for attempt in attempts
+            for sighting in attempt.sightings
+            if sighting.download
         ]
-        times = {seen.download: self._download_s(seen) for seen in sightings}
-        newest = {it for it in times if times[it] == max(times.values())}
+        times = {
+            sighting.download: self._download_s(sighting) for sighting in sightings
+        }
+        newest = {id_ for id_ in times if times[id_] == max(times.values())}
         timed = {
-            it.download
-            for it in sightings
-            if it.when and self._lead_s(it) <= TRANSFER_S
+            sighting.download
+            for sighting in sightings
+            if sighting.when and self._lead_s(sighting) <= TRANSFER_S
         }
         return (times.keys() - timed) | (newest if len(newest) == 1 else set())
 

@@ -219,8 +219,8 @@ class Child:
         self.subject.protocol(name, spec)
 
     def _do_receive(self, node: int, sender: Address, data: bytes) -> None:
-        one = self._activate(node)
-        one.receive(sender, one.codec.decode(data))
+        receiver = self._activate(node)
+        receiver.receive(sender, receiver.codec.decode(data))
 
     def _do_fire_timer(self, node: int, timer: int) -> None:
         self._activate(node)
@@ -360,6 +360,8 @@ def compile_cell(cell: Cell, flags: int = 0) -> tuple[list[CodeType], int]:
     # A statement with a top-level await becomes a coroutine, which is never run.
     whole = compile(cell.source, name, "exec", flags | AWAIT_FLAG, dont_inherit=True)
     flags |= whole.co_flags & FUTURE_FLAGS
-    parts = [ast.Module([one], []) for one in ast.parse(cell.source, name).body]
+    parts = [
+        ast.Module([statement], []) for statement in ast.parse(cell.source, name).body
+    ]
     code = [compile(part, name, "exec", flags | AWAIT_FLAG, True) for part in parts]
     return code, flags

@@ -136,11 +136,13 @@ def load_allowed(names: Sequence[str], closed: Sequence[str] = ()) -> None:
     """Import the allowed `names` outside `closed`, while files can still be read."""
     for name in filter(importlib.util.find_spec, LAZY_MODULES):
         importlib.import_module(name)
-    wanted = [one for one in names if is_allowed(one) and not is_within(one, closed)]
+    wanted = [
+        name for name in names if is_allowed(name) and not is_within(name, closed)
+    ]
     for name in wanted:
         with suppress(ImportError):  # reported later, at the student's import statement
             importlib.import_module(name)
-    libraries = {one.partition(".")[0] for one in wanted} & sys.modules.keys()
+    libraries = {name.partition(".")[0] for name in wanted} & sys.modules.keys()
     if "pandas" in libraries:
         _load_pandas()
     if libraries & {"numpy", "pandas"}:
@@ -155,9 +157,12 @@ def load_allowed(names: Sequence[str], closed: Sequence[str] = ()) -> None:
 def _load_pandas() -> None:
     """Import the modules that pandas imports only when a method needs them."""
     core = sys.modules["pandas.core"]
-    found = pkgutil.walk_packages(core.__path__, "pandas.core.")
-    formats = [f"pandas.io.formats.{one}" for one in ("csvs", "html", "string")]
-    for name in [*(one.name for one in found if "._" not in one.name), *formats]:
+    modules = pkgutil.walk_packages(core.__path__, "pandas.core.")
+    formats = [f"pandas.io.formats.{name}" for name in ("csvs", "html", "string")]
+    for name in [
+        *(module.name for module in modules if "._" not in module.name),
+        *formats,
+    ]:
         with suppress(ImportError):  # it needs an optional dependency
             importlib.import_module(name)
 
@@ -183,8 +188,8 @@ def unload_checks() -> None:
     names more modules to unload.
     """
     for package, module in loaded_labs().items():
-        given = _public_modules(package, module)
-        left = {name for name in sys.modules if name.startswith(f"{package}.")} - given
+        public = _public_modules(package, module)
+        left = {name for name in sys.modules if name.startswith(f"{package}.")} - public
         names = vars(module)
         for name, value in list(names.items()):
             if _module_name(value) in left:
@@ -192,7 +197,9 @@ def unload_checks() -> None:
         module.LAB = replace(module.LAB, checks=(), experiment=_no_experiment)  # type: ignore[attr-defined]
         for name in left:
             del sys.modules[name]
-        for name in [x for x in sys.modules if is_within(x, names.get("_UNLOAD", ()))]:
+        for name in [
+            name for name in sys.modules if is_within(name, names.get("_UNLOAD", ()))
+        ]:
             parent, _, child = name.rpartition(".")
             getattr(sys.modules.get(parent), "__dict__", {}).pop(child, None)
             del sys.modules[name]
@@ -211,17 +218,17 @@ def loaded_labs() -> dict[str, ModuleType]:
 def _public_modules(package: str, module: ModuleType) -> set[str]:
     """Return the names of the lab's modules that its public API depends on."""
     names = vars(module)
-    values = [names[one] for one in module.__all__ if one != "LAB"]
+    values = [names[name] for name in module.__all__ if name != "LAB"]
     for value in list(values):
         if isinstance(value, FunctionType) and value.__module__ == package:
             values += [names.get(name) for name in value.__code__.co_names]
-    found: set[str] = set()
+    homes: set[str] = set()
     while values:
         home = _module_name(values.pop())
-        if home.startswith(f"{package}.") and home not in found:
-            found.add(home)
+        if home.startswith(f"{package}.") and home not in homes:
+            homes.add(home)
             values += vars(sys.modules[home]).values()
-    return found
+    return homes
 
 
 def _module_name(value: Any) -> str:

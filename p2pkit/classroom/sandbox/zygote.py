@@ -215,8 +215,8 @@ class Zygote:
 
 def start_script(module: str, *args: object) -> str:
     """Return a program that calls a module's `main`, with this process's paths."""
-    path = [os.path.abspath(one) for one in sys.path]
-    places = [os.path.abspath(one) for one in labs.__path__]
+    path = [os.path.abspath(folder) for folder in sys.path]
+    places = [os.path.abspath(folder) for folder in labs.__path__]
     return (
         f"import sys; sys.path[:] = {path!a}; import {labs.__name__} as labs; "
         f"labs.__path__[:] = {places!a}; from {module} import main; main(*{args!a})"
