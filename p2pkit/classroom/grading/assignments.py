@@ -122,12 +122,12 @@ class Assignments:
         ]
         return max(questions, default="")
 
-    def _is_accepted(self, attempt: Attempt, seen: Sighting) -> bool:
-        if seen.download not in self.downloads:
+    def _is_accepted(self, attempt: Attempt, sighting: Sighting) -> bool:
+        if sighting.download not in self.downloads:
             return True
-        if seen.download in self._old and seen.download not in self._confirmed:
-            return self._old.accepted(attempt, seen.download)
-        return attempt.lab in self._labs[seen.download]
+        if sighting.download in self._old and sighting.download not in self._confirmed:
+            return self._old.accepted(attempt, sighting.download)
+        return attempt.lab in self._labs[sighting.download]
 
     def _stated_labs(self, id_: str) -> set[str]:
         """Return a download's labs, as the teacher named them or the settings imply."""
@@ -166,19 +166,19 @@ class Assignments:
             or not self.register.is_group(sighting.label, attempt.lab)
         }
 
-    def _rivalry(self, one: str, other: str) -> str:
+    def _rivalry(self, download: str, other: str) -> str:
         """Return a question if two downloads of a lab cannot be of one assignment."""
-        labs = self._labs[one] & self._labs[other]
-        if not labs or {one, other} <= self._confirmed:
+        labs = self._labs[download] & self._labs[other]
+        if not labs or {download, other} <= self._confirmed:
             return ""
-        ours, theirs = self._entries[one], self._entries[other]
+        ours, theirs = self._entries[download], self._entries[other]
         if any(
             ours & entries and theirs & entries for entries in self._entries.values()
         ):
             return ""  # they share an upload, or a third download has one of each
-        if not _are_unrelated(self._files[one], self._files[other]):
+        if not _are_unrelated(self._files[download], self._files[other]):
             return ""
-        names = sorted(self.downloads[id_].name for id_ in (one, other))
+        names = sorted(self.downloads[id_].name for id_ in (download, other))
         return RIVALS.format(*names, " and ".join(sorted(labs)))
 
 

@@ -106,14 +106,14 @@ def ignored_ids(attempts: Sequence[Attempt], settings: Settings) -> set[str]:
     A label changes with its submitter's display name; its numbers do not.
     """
 
-    def uploads(one: Attempt) -> set[tuple[Any, ...]]:
-        labels = [sighting.label for sighting in one.sightings]
+    def uploads(attempt: Attempt) -> set[tuple[Any, ...]]:
+        labels = [sighting.label for sighting in attempt.sightings]
         numbers = {
             (label.platform, label.attempt or label.number)
             for label in labels
             if label.number
         }
-        return {(one.lab, one.content, *number) for number in numbers}
+        return {(attempt.lab, attempt.content, *number) for number in numbers}
 
     marked = {id_ for id_, mark in settings.attempts.items() if mark == "ignore"}
     known = {

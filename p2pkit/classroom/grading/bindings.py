@@ -139,11 +139,11 @@ class Bindings:
             work += self.chooser.ignored.get((member, slug), ())
         return work
 
-    def _lapse(self, key: Key, at: int, *, is_ungradable: bool) -> Lapse | None:
+    def _lapse(self, key: Key, index: int, *, is_ungradable: bool) -> Lapse | None:
         """Return why one of a grade's overrides is not applied; None if it is."""
         rows = self.rows[key]
         history = self._history(key)
-        row = rows[at]
+        row = rows[index]
         if other := self._other_attempt(row, key):
             # Of the rows for one value, only the last can be moved, and only if no
             # row is for this attempt already.
@@ -152,7 +152,7 @@ class Bindings:
                 for candidate in rows
                 if not self._other_attempt(candidate, key)
             ]
-            if any(map(row.clashes, [*rows[at + 1 :], *current])):
+            if any(map(row.clashes, [*rows[index + 1 :], *current])):
                 why = f"is for {other}, and another row sets the same value"
                 return Lapse(row, why)
             return Lapse(row, f"was made for {other}", is_movable=True)
@@ -186,8 +186,8 @@ class Bindings:
     def _first(self, attempts: Sequence[Attempt]) -> list[str]:
         """Return the hash of the first attempt that is not left out, if any."""
 
-        def age(one: Attempt) -> tuple[object, ...]:  # a file may be uploaded again
-            first = self.chooser.uploads[one.id][0]
+        def age(attempt: Attempt) -> tuple[object, ...]:  # a file may be uploaded again
+            first = self.chooser.uploads[attempt.id][0]
             return first.time[::-1] if first.time else (), first.number, first.date
 
         unsettled = self.chooser.unsettled

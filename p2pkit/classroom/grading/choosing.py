@@ -428,9 +428,14 @@ class Chooser:
             text = '"' + text.replace('"', '""') + '"'
         self.unassigned[attempt.id] = f"unassigned: {why}; add to --names: {text},ID"
 
-    def _age(self, one: Attempt) -> tuple[Any, ...]:
-        first = self.uploads[one.id][0]
-        return first.time[::-1] if first.time else (), _number(one), first.date, one.id
+    def _age(self, attempt: Attempt) -> tuple[Any, ...]:
+        first = self.uploads[attempt.id][0]
+        return (
+            first.time[::-1] if first.time else (),
+            _number(attempt),
+            first.date,
+            attempt.id,
+        )
 
     def _last(self, attempt: Attempt) -> Upload:
         return self.uploads[attempt.id][-1]

@@ -24,11 +24,11 @@ pre { font-size: 13px; white-space: pre-wrap; overflow-wrap: anywhere }
 
 
 def compare(
-    submissions: Sequence[Submission], given: Any, least: float, remarks: list[Remark]
+    submissions: Sequence[Submission], handout: Any, least: float, remarks: list[Remark]
 ) -> tuple[list[Pair], str]:
     """Return the similar pairs among the submissions of one lab, and their page.
 
-    `given` is the released notebook, whose code does not count. Partners are not
+    `handout` is the released notebook, whose code does not count. Partners are not
     compared with each other. Unreadable files are added to `remarks`.
     """
     slug = submissions[0].slug
@@ -40,19 +40,19 @@ def compare(
         teams[name] = {member for author in authors for member in author.team}
         try:
             notebook = notebooks.notebook(notebooks.content(path))
-            sources[name] = _code(notebook, given, slug)
+            sources[name] = _code(notebook, handout, slug)
         except Unreadable as error:
             remarks.append(Remark(path, f"not compared: {error}"))
-    stub = _normalized(_code(given, given, slug))
+    stub = _normalized(_code(handout, handout, slug))
     normal = {name: _normalized(text) for name, text in sources.items()}
     pairs = similar(normal, stub, least)
     pairs = [pair for pair in pairs if not teams[pair.one] & teams[pair.other]]
     return pairs, "\n".join(_page(slug, pairs, normal, stub, sources))
 
 
-def _code(notebook: Any, given: Any, slug: str) -> str:
+def _code(notebook: Any, handout: Any, slug: str) -> str:
     """Return the code that the grader would run, helper cells included."""
-    cells = restored(notebook, given, slug).code.cells
+    cells = restored(notebook, handout, slug).code.cells
     return "\n\n".join(cell.source.strip("\n") for cell in cells) + "\n"
 
 

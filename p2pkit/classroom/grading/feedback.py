@@ -231,21 +231,26 @@ def _limit_pictures(verdict: Verdict) -> Verdict:
     return structs.replace(verdict, pictures=kept)
 
 
-def _is_within_limits(one: Picture) -> bool:
-    match one:
+def _is_within_limits(picture: Picture) -> bool:
+    match picture:
         case Overlay():
-            return len(one.nodes) <= MAX_NODES and len(one.links) <= MAX_LINKS
+            return len(picture.nodes) <= MAX_NODES and len(picture.links) <= MAX_LINKS
         case Chart():
-            words = (one.title, one.x, one.y, *(curve.name for curve in one.curves))
-            points = sum(len(curve.points) for curve in one.curves)
+            words = (
+                picture.title,
+                picture.x,
+                picture.y,
+                *(curve.name for curve in picture.curves),
+            )
+            points = sum(len(curve.points) for curve in picture.curves)
             return points <= MAX_POINTS and sum(map(len, words)) <= MAX_CHARS
         case Exchange():
-            return len(one.arrows) <= MAX_ARROWS
+            return len(picture.arrows) <= MAX_ARROWS
 
 
-def _can_draw(one: Picture) -> bool:
+def _can_draw(picture: Picture) -> bool:
     try:
-        svg_of(one)
+        svg_of(picture)
     except Exception:  # noqa: BLE001  # forged data, which no drawing code foresees
         return False
     return True

@@ -219,10 +219,10 @@ def _lateness(
         why = "the work is marked late, but its time is unknown;"
         return _Lateness(0, math.inf if entry.label.is_late else 0, why)
 
-    def days(at: float) -> float:
-        if math.isinf(at):
-            return max(0, at)
-        over_s = math.floor(at) - due.timestamp()
+    def days(time_s: float) -> float:
+        if math.isinf(time_s):
+            return max(0, time_s)
+        over_s = math.floor(time_s) - due.timestamp()
         return math.ceil(over_s / DAY_S) if over_s > grace_minutes * 60 else 0
 
     least, most = map(days, entry.time)

@@ -200,12 +200,16 @@ def _strays(sightings: list[_Old]) -> set[_Old]:
     only for a submitter without a better attempt.
     """
 
-    def upload(one: _Old) -> tuple[str, str, str]:
-        platform = one.seen.label.platform
+    def upload(sighting: _Old) -> tuple[str, str, str]:
+        platform = sighting.seen.label.platform
         is_reused = platform == "ilias" or (
-            platform == "moodle" and not one.attempt.is_own
+            platform == "moodle" and not sighting.attempt.is_own
         )
-        return one.attempt.id, one.seen.label.entry, one.seen.dated if is_reused else ""
+        return (
+            sighting.attempt.id,
+            sighting.seen.label.entry,
+            sighting.seen.dated if is_reused else "",
+        )
 
     votes = defaultdict(list)
     for sighting in sightings:
@@ -224,12 +228,12 @@ def _strays(sightings: list[_Old]) -> set[_Old]:
     }
 
 
-def _name(seen: Sighting) -> str:
+def _name(sighting: Sighting) -> str:
     """Return the name of the folder that held, or was unpacked from, a download."""
-    path = PurePath(seen.path)
+    path = PurePath(sighting.path)
     entries = (
         ancestor
         for ancestor in (path, *path.parents)
-        if ancestor.name == seen.label.entry
+        if ancestor.name == sighting.label.entry
     )
     return next(entries, path).parent.name

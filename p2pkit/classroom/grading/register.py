@@ -316,9 +316,9 @@ class Register:
     def _by_name(self, name: str) -> set[str]:
         return self._lookup("name", " ".join(sorted(_words(name))))
 
-    def _keys(self, table: Roster, one: Student) -> Iterator[tuple[str, str]]:
-        yield from (("id", key_of(one.id)), ("login", key_of(one.id)))
-        cells = dict(zip(map(plain_word, table.headings), one.row, strict=False))
+    def _keys(self, table: Roster, student: Student) -> Iterator[tuple[str, str]]:
+        yield from (("id", key_of(student.id)), ("login", key_of(student.id)))
+        cells = dict(zip(map(plain_word, table.headings), student.row, strict=False))
         for heading, cell in cells.items():
             if heading in ("canvasid", "canvasuserid") or (
                 heading == "id" and table.is_canvas
@@ -326,18 +326,18 @@ class Register:
                 yield "canvas", cell
             elif heading in ID_HEADINGS | MAIL_HEADINGS and cell:
                 yield "login", key_of(cell.removeprefix("#"))
-        for name in _spellings(full_name(table, one), table.encoding):
+        for name in _spellings(full_name(table, student), table.encoding):
             words = _words(name)
             yield "name", " ".join(sorted(words))
             for cut in range(len(words)):  # Canvas writes "lastfirst"
                 yield "squeezed", "".join(words[cut:] + words[:cut])
 
 
-def full_name(table: Roster, one: Student) -> str:
+def full_name(table: Roster, student: Student) -> str:
     """Return a student's name as the roster has it; empty if it has none."""
-    given_name = table.cell(one, GIVEN_NAMES)
-    family = table.cell(one, FAMILY_NAMES)
-    whole = table.cell(one, FULL_NAMES)
+    given_name = table.cell(student, GIVEN_NAMES)
+    family = table.cell(student, FAMILY_NAMES)
+    whole = table.cell(student, FULL_NAMES)
     if given_name and family:
         return f"{given_name} {family}"
     # Beside a column of given names, "Name" holds the family name or the full name.
@@ -465,12 +465,12 @@ def _spellings(name: str, encoding: str) -> set[str]:
     return spellings - {""}
 
 
-def _require_one(found: set[str], name: str) -> str:
-    if len(found) == 1:
-        return found.pop()
+def _require_one(matches: set[str], name: str) -> str:
+    if len(matches) == 1:
+        return matches.pop()
     reason = f"{name!r} is not on the roster"
-    if found:
-        reason = f"{name!r} may be {' or '.join(sorted(found))}"
+    if matches:
+        reason = f"{name!r} may be {' or '.join(sorted(matches))}"
     raise Unassigned(reason)
 
 

@@ -321,10 +321,10 @@ def _unwritten_names(
     return frozenset(unwritten)
 
 
-def _stub_names(given: str, theirs: Iterable[str]) -> set[str]:
+def _stub_names(original: str, theirs: Iterable[str]) -> set[str]:
     """Return the names of an exercise that are still stubs, or missing altogether."""
     written = set[str]()
     for source in theirs:
-        if source.strip() != given.strip() and STUB[-1] not in source:
+        if source.strip() != original.strip() and STUB[-1] not in source:
             written |= names_in(source)
-    return names_in(given) - written
+    return names_in(original) - written

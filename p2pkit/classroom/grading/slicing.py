@@ -294,17 +294,17 @@ def _executed_nodes(node: ast.AST) -> Iterator[ast.AST]:
             todo += reversed(list(ast.iter_child_nodes(current)))
 
 
-def _add_effects(one: Statement, modules: set[str]) -> None:
+def _add_effects(statement: Statement, modules: set[str]) -> None:
     """Record what the functions in a statement modify when they are called."""
-    parts = list(ast.walk(one.node))
+    parts = list(ast.walk(statement.node))
     if not any(isinstance(part, FUNCTIONS) for part in parts):
         return
     changed = set[str]().union(*(_modified(part, modules) for part in parts))
     for part in reversed(parts):
         changed |= {original for alias, original in _aliased(part) if alias in changed}
     arguments = {part.arg for part in parts if isinstance(part, ast.arg)} - {"self"}
-    one.writes_later |= changed & (one.reads_later | {ANY})
-    one.modifies_arguments = bool(changed & arguments)
+    statement.writes_later |= changed & (statement.reads_later | {ANY})
+    statement.modifies_arguments = bool(changed & arguments)
 
 
 def _modified(node: ast.AST, modules: set[str]) -> set[str]:

@@ -207,9 +207,9 @@ class IdentityColumns:
         return [row[n] if n < len(row) else "" for n in self.columns]
 
 
-def _points(one: Result) -> str:
+def _points(result: Result) -> str:
     """Format the earned points; ungraded work is blank, since a 0 would be summed."""
-    return "" if one.refused else f"{one.earned:g}"
+    return "" if result.refused else f"{result.earned:g}"
 
 
 def junit_xml(results: Iterable[Result]) -> bytes:

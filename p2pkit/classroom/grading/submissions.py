@@ -467,7 +467,7 @@ def _plain_label(path: Path) -> Label:
     return Label("", path.stem if is_archive(path) else path.name, entry=path.name)
 
 
-def _encodable(seen: Sighting) -> Sighting:
+def _encodable(sighting: Sighting) -> Sighting:
     """Replace the bytes of file names that are not Unicode, which JSON cannot hold."""
-    text = json.dumps(msgspec.to_builtins(seen), ensure_ascii=False)
+    text = json.dumps(msgspec.to_builtins(sighting), ensure_ascii=False)
     return msgspec.json.decode(text.encode("utf-8", "replace"), type=Sighting)

@@ -117,16 +117,16 @@ def _has_none_between(first: Upload, last: Upload, others: Sequence[Upload]) -> 
     )
 
 
-def upload_number(seen: Sighting) -> int:
+def upload_number(sighting: Sighting) -> int:
     """Return Canvas's upload number, which grows with time; 0 on other platforms."""
-    return int(seen.label.attempt or 0)
+    return int(sighting.label.attempt or 0)
 
 
-def file_date(seen: Sighting, settings: Settings) -> float:
+def file_date(sighting: Sighting, settings: Settings) -> float:
     """Return a file's date as Unix time; one from a zip is in the course's zone."""
-    if not seen.is_zipped:
-        return seen.file_time
-    return unix_time(date_text(seen.file_time, is_zipped=True), settings)
+    if not sighting.is_zipped:
+        return sighting.file_time
+    return unix_time(date_text(sighting.file_time, is_zipped=True), settings)
 
 
 def date_text(file_time: float, *, is_zipped: bool) -> str:

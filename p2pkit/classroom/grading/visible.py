@@ -268,10 +268,10 @@ def _read_checks(report: ElementTree.Element) -> tuple[CheckRun, ...]:
     return tuple(checks.values())
 
 
-def _last_line(found: ElementTree.Element) -> str:
+def _last_line(element: ElementTree.Element) -> str:
     """Return a traceback's final error line, skipping nbval's trailing text."""
     # The message may be truncated in the middle, with a line that says so.
-    text = COLORS.sub("", found.text or found.get("message") or "")
+    text = COLORS.sub("", element.text or element.get("message") or "")
     lines = [line.strip() for line in text.splitlines() if line.strip()]
     errors = [line for line in lines if ERROR.match(line)]
     return (errors or lines or ["it failed"])[-1][:MAX_ERROR_CHARS]

@@ -262,14 +262,18 @@ class Worksheets:
         }
         return (times.keys() - timed) | (newest if len(newest) == 1 else set())
 
-    def _lead_s(self, seen: Sighting) -> float:
-        return self._download_s(seen) - seen.worksheet_s if seen.worksheet_s else 0.0
+    def _lead_s(self, sighting: Sighting) -> float:
+        return (
+            self._download_s(sighting) - sighting.worksheet_s
+            if sighting.worksheet_s
+            else 0.0
+        )
 
     def _path(self, slug: str) -> Path | None:
         return self.settings.lab(slug).gradebook or self.settings.roster
 
-    def _download_s(self, seen: Sighting) -> float:
-        download = self.downloads.get(seen.download)
+    def _download_s(self, sighting: Sighting) -> float:
+        download = self.downloads.get(sighting.download)
         return download.time_s if download else inf
 
     def _listed_today(self, attempt: Attempt) -> str | None:
