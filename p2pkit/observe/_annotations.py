@@ -37,7 +37,11 @@ def substitute(hint: Any, variables: dict[Any, Any]) -> Any:
         return variables.get(hint, hint)
     own = getattr(hint, "__parameters__", ()) if get_origin(hint) else ()
     try:
-        return hint[tuple(variables.get(one, one) for one in own)] if own else hint
+        return (
+            hint[tuple(variables.get(variable, variable) for variable in own)]
+            if own
+            else hint
+        )
     except TypeError:
         return Unresolved
 
@@ -49,7 +53,9 @@ def _ancestors(hint: Any) -> Iterator[tuple[Any, dict[Any, Any]]]:
         return
     own = vars(kind).get("__parameters__", ())
     own = own if type(own) is tuple else ()  # UnionType has a descriptor there
-    args = get_args(hint) or [getattr(one, "__bound__", None) or Any for one in own]
+    args = get_args(hint) or [
+        getattr(variable, "__bound__", None) or Any for variable in own
+    ]
     is_simple = len(args) == len(own)  # not so with a TypeVarTuple
     variables = dict(zip(own, args, strict=True)) if is_simple else {}
     yield kind, variables
@@ -63,24 +69,27 @@ def field_hints(hint: Any) -> dict[str, Any]:
     kind = get_origin(hint) or hint
     variables = dict(_ancestors(hint))
     # A TypedDict repeats the annotations of its bases, which are not in its MRO.
-    owners = [*reversed(kind.__mro__), *(x for x in variables if x not in kind.__mro__)]
-    found = {}
+    owners = [
+        *reversed(kind.__mro__),
+        *(base for base in variables if base not in kind.__mro__),
+    ]
+    hints = {}
     for owner in owners:
         module = getattr(sys.modules.get(owner.__module__), "__dict__", {})
-        for name, one in get_annotations(owner).items():
-            resolved = _resolve(one, module, owner)
-            found[name] = substitute(resolved, variables.get(owner, {}))
-    return found
+        for name, annotation in get_annotations(owner).items():
+            resolved = _resolve(annotation, module, owner)
+            hints[name] = substitute(resolved, variables.get(owner, {}))
+    return hints
 
 
 @cache
 def _method_hints(protocol: Any, verb: str, method: Any) -> dict[str, Any]:
-    owner = next((one for one in protocol.__mro__ if verb in vars(one)), protocol)
+    owner = next((base for base in protocol.__mro__ if verb in vars(base)), protocol)
     module = getattr(unwrap(method), "__globals__", {})
     variables = dict(_ancestors(protocol)).get(owner, {})
     return {
-        name: substitute(_resolve(one, module, owner), variables)
-        for name, one in get_annotations(method).items()
+        name: substitute(_resolve(annotation, module, owner), variables)
+        for name, annotation in get_annotations(method).items()
     }
 
 

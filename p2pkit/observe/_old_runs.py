@@ -94,8 +94,8 @@ def split_records(data: bytes) -> list[Any]:
             low, high = (count + 1, high) if is_short else (low, count - 1)
             count = (low + high) // 2
         else:
-            found: list[Any] = decode(array)
-            return found
+            records: list[Any] = decode(array)
+            return records
     message = "trace.msgpack is truncated or damaged"
     raise ValueError(message)
 
@@ -106,11 +106,18 @@ class LegacyReader:
     def __init__(self, version: int, protocol: Any, module: str) -> None:
         self._version = version
         self._protocol = protocol
-        homes = {module, *(one.__module__ for one in getattr(protocol, "__mro__", ()))}
+        homes = {
+            module,
+            *(base.__module__ for base in getattr(protocol, "__mro__", ())),
+        }
         homes |= {"p2pkit.core.events", "p2pkit.core.addresses"}
         packages = set(map(package_of, homes)) - {None}
-        seen = [vars(sys.modules[one]) for one in homes if one in sys.modules]
-        used = {id(name) for names in seen for name in names.values()}
+        namespaces = [
+            vars(sys.modules[module_name])
+            for module_name in homes
+            if module_name in sys.modules
+        ]
+        used = {id(member) for names in namespaces for member in names.values()}
         self._own: dict[str, list[Any]] = {}  # structs that the protocol's code sees
         self._others: dict[str, list[Any]] = {}  # events of attackers, NATs, parts
         self._all: dict[str, list[Any]] = {}
@@ -118,7 +125,7 @@ class LegacyReader:
             self._all.setdefault(kind.__name__, []).append(kind)
             home = sys.modules.get(kind.__module__)
             if getattr(home, "__dict__", {}).get(kind.__qualname__, kind) is not kind:
-                continue  # defined again since
+                continue  # the class has since been redefined
             is_near = kind.__module__ in homes or {id(kind), id(home)} & used
             if is_near or package_of(kind.__module__) in packages:
                 self._own.setdefault(kind.__name__, []).append(kind)
@@ -165,8 +172,14 @@ class LegacyReader:
         """Return a decoded value as the type that `hint` names, if it fits."""
         if type(value) is hint and hint in _SCALARS:
             return value
-        fitting = [one for one in _union_members(hint) if _matches_type(value, one)]
-        lost = [x for x in _union_members(hint) if _is_subclass(x, msgspec.Struct)]
+        fitting = [
+            member for member in _union_members(hint) if _matches_type(value, member)
+        ]
+        lost = [
+            member
+            for member in _union_members(hint)
+            if _is_subclass(member, msgspec.Struct)
+        ]
         if lost and not fitting and isinstance(value, dict | list):
             # Inside a dataclass, a struct was stored without its class name.
             return Unread(lost[0].__name__, (self.read(value),))
@@ -180,17 +193,19 @@ class LegacyReader:
         """Return a value that fits several types, if they all read it alike."""
         if value is None and NoneType in hints:
             return None
-        if any(one in _UNTYPED for one in hints):
+        if any(hint in _UNTYPED for hint in hints):
             return self.read(value)
-        found = []
+        readings = []
         for hint in hints:
-            one = self._read_as(value, hint)
+            reading = self._read_as(value, hint)
             kind = get_origin(hint) or hint
             # An enum rejects other values, and a struct other class names.
-            if type(one) is not Unread or not _is_subclass(kind, Enum | msgspec.Struct):
-                found.append(one)
-        if found and all(_is_alike(one, found[0]) for one in found[1:]):
-            return value if type(value) is int and int in hints else found[0]
+            if type(reading) is not Unread or not _is_subclass(
+                kind, Enum | msgspec.Struct
+            ):
+                readings.append(reading)
+        if readings and all(_is_alike(other, readings[0]) for other in readings[1:]):
+            return value if type(value) is int and int in hints else readings[0]
         plain = self.read(value)
         return plain if type(plain) is Unread else Unread("ambiguous", (plain,))
 
@@ -260,15 +275,23 @@ class LegacyReader:
         base = get_origin(hint) or hint
         kinds = [base] if base.__name__ == value[0] else []
         for table in (self._own, self._others):
-            kinds = kinds or [x for x in table.get(value[0], ()) if issubclass(x, base)]
-        found = [(one, names) for one in kinds if (names := self._layout(value, one))]
-        if len(found) != 1:
+            kinds = kinds or [
+                candidate
+                for candidate in table.get(value[0], ())
+                if issubclass(candidate, base)
+            ]
+        layouts = [
+            (candidate, names)
+            for candidate in kinds
+            if (names := self._layout(value, candidate))
+        ]
+        if len(layouts) != 1:
             return self._as_unread(value)
-        kind, names = found[0]
+        kind, names = layouts[0]
         return self._build_struct(hint if kind is base else kind, names[1:], value[1:])
 
     def _layout(self, value: Any, kind: Any) -> tuple[str, ...]:
-        """Return the class name and stored fields; empty if `value` is no `kind`."""
+        """Return the class name and stored fields; empty if `value` does not fit."""
         names = kind.__struct_fields__
         is_ours = kind.__module__.startswith("p2pkit.")
         if self._version == 1 and issubclass(kind, Delivered):
@@ -278,9 +301,9 @@ class LegacyReader:
         if len(names) != len(value) - 1:
             return ()
         if is_ours:  # nothing enforces the annotations of a user's class
-            for name, one in zip(names, value[1:], strict=True):
+            for name, stored in zip(names, value[1:], strict=True):
                 hints = _union_members(field_hints(kind).get(name, Any))
-                if not any(_matches_type(one, hint) for hint in hints):
+                if not any(_matches_type(stored, hint) for hint in hints):
                     return ()
         return value[0], *names
 

@@ -56,7 +56,7 @@ _SIZED_TYPES = frozenset({*COLLECTIONS, *_MAPS, RewordedDict, str, bytes, bytear
 _OUTER_TYPES = (Record, Event, Call, NodeSnapshot)
 _OUTER_DEPTH = 4
 
-_COMMON_TYPES = [("builtins", one.__name__, ()) for one in (*COLLECTIONS, int)] + [
+_COMMON_TYPES = [("builtins", kind.__name__, ()) for kind in (*COLLECTIONS, int)] + [
     (f"p2pkit.{module}", name, tuple(names.split()))
     for module, name, names in (
         ("core.events", "Record", "at_s node event"),
@@ -107,7 +107,7 @@ def field_names(kind: Any) -> tuple[str, ...] | None:
     if kind in TEXT_TYPES:
         return ("value",)
     if is_dataclass(kind):
-        return tuple(one.name for one in fields(kind))
+        return tuple(field.name for field in fields(kind))
     return getattr(kind, "_fields", None) if issubclass(kind, tuple) else None
 
 
@@ -117,9 +117,9 @@ def _has_other_state(value: Any, names: Sequence[str]) -> bool:
     state: Any = is_dataclass(kind) and object.__getstate__(value)
     slots = state[1] if type(state) is tuple else ()
     return not isinstance(value, (Enum, *TEXT_TYPES)) and any(
-        one not in (*names, "__orig_class__")
-        and not isinstance(getattr(kind, one, None), cached_property)
-        for one in (*getattr(value, "__dict__", ()), *slots)
+        attribute not in (*names, "__orig_class__")
+        and not isinstance(getattr(kind, attribute, None), cached_property)
+        for attribute in (*getattr(value, "__dict__", ()), *slots)
     )
 
 
@@ -135,8 +135,8 @@ def _describe(value: Any) -> str:
             with suppress(Exception):  # a __repr__ may raise anything
                 return brief(value).encode(errors="replace").decode()
             break
-        if not callable(one := todo.pop()) and not isinstance(one, ModuleType | Enum):
-            todo += filter(gc.is_tracked, gc.get_referents(one))
+        if not callable(part := todo.pop()) and not isinstance(part, ModuleType | Enum):
+            todo += filter(gc.is_tracked, gc.get_referents(part))
     return "..."
 
 
@@ -153,16 +153,16 @@ def as_json(value: Any, parents: tuple[int, ...] = ()) -> Any:
         return one.tolist() if hasattr(type(one), "tolist") else repr(one)
 
     with suppress(TypeError, ValueError, RecursionError):
-        found = msgspec.to_builtins(value, enc_hook=convert)
-        json.dumps(found, sort_keys=True)  # sorting rejects keys such as 1 and "1"
-        return found
+        plain = msgspec.to_builtins(value, enc_hook=convert)
+        json.dumps(plain, sort_keys=True)  # sorting rejects keys such as 1 and "1"
+        return plain
     if id(value) in parents:
         return "..."
     parents += (id(value),)
     if names := field_names(type(value)):
         return {name: as_json(getattr(value, name), parents) for name in names}
     if isinstance(value, dict) and all(type(key) is str for key in value):
-        return {key: as_json(one, parents) for key, one in value.items()}
+        return {key: as_json(member, parents) for key, member in value.items()}
     if isinstance(value, (dict, *COLLECTIONS)):
         items = value.items() if isinstance(value, dict) else value
         return [as_json(item, parents) for item in items]
@@ -181,7 +181,7 @@ class _Encoder:
     """Converts the values of one file to msgpack data, and collects its tables."""
 
     def __init__(self) -> None:
-        self.types = {one: number for number, one in enumerate(_COMMON_TYPES)}
+        self.types = {type_key: number for number, type_key in enumerate(_COMMON_TYPES)}
         self.numbers: dict[bytes, int] = {}
         self.parents: set[int] = set()
         self.seen: dict[int, Any] = {}  # holds the objects, so that no id is used twice
@@ -326,7 +326,7 @@ def load(data: bytes) -> Any:
     if any(len(number) > MAX_SHARED_BYTES for number in numbers):
         reason = "a shared number is too long"
         raise msgspec.DecodeError(reason)
-    events = [x for x in subclasses(Event) if "<locals>" in x.__qualname__]
+    events = [event for event in subclasses(Event) if "<locals>" in event.__qualname__]
     types = [
         (_find_class(module, name, events), name, names)
         for module, name, names in (*_COMMON_TYPES, *listed)
@@ -334,7 +334,7 @@ def load(data: bytes) -> Any:
 
     def revive(value: Any) -> Any:
         if type(value) is dict:
-            pairs = [(revive(key), revive(one)) for key, one in value.items()]
+            pairs = [(revive(key), revive(member)) for key, member in value.items()]
             return build(dict, "dict", (), (None, *pairs))
         if type(value) not in (list, tuple):
             return value
@@ -355,7 +355,7 @@ def has_unread(value: Any) -> bool:
         return False
     if isinstance(value, (dict, *COLLECTIONS)):
         return any(map(has_unread, value.items() if isinstance(value, dict) else value))
-    parts = (getattr(value, one) for one in field_names(type(value)) or ())
+    parts = (getattr(value, name) for name in field_names(type(value)) or ())
     return type(value) is Unread or any(map(has_unread, parts))
 
 
@@ -366,9 +366,9 @@ def build(kind: Any, name: str, names: Sequence[str], items: Sequence[Any]) -> A
             return bytearray(memoryview(items[0]))
         if kind in (*COLLECTIONS, *_MAPS):
             return _build_collection(kind, name, items)
-        found = _build_instance(kind, name, dict(zip(names, items, strict=True)))
-        if found is not None:
-            return found
+        instance = _build_instance(kind, name, dict(zip(names, items, strict=True)))
+        if instance is not None:
+            return instance
     return Unread(name, tuple(items))
 
 
@@ -376,8 +376,8 @@ def _build_collection(kind: Any, name: str, items: Sequence[Any]) -> Any:
     """Return a collection, or `Unread` if some of its items have become equal."""
     parts = items[1:] if kind in _MAPS else items  # after a default factory
     first = [items[0] and _FACTORIES[items[0]]] if kind is defaultdict else []
-    found = kind(*first, dict(parts) if kind in _MAPS else parts)
-    return found if len(found) == len(parts) else Unread(name, tuple(parts))
+    collection = kind(*first, dict(parts) if kind in _MAPS else parts)
+    return collection if len(collection) == len(parts) else Unread(name, tuple(parts))
 
 
 def _build_instance(kind: Any, name: str, values: dict[str, Any]) -> Any:
@@ -405,8 +405,8 @@ def _build_instance(kind: Any, name: str, values: dict[str, Any]) -> Any:
     if issubclass(kind, tuple):
         return tuple.__new__(kind, map(values.get, own))
     found = object.__new__(kind)  # a dataclass; its __init__ is not run
-    for one in values.items():
-        object.__setattr__(found, *one)
+    for field in values.items():
+        object.__setattr__(found, *field)
     return found
 
 
@@ -423,10 +423,14 @@ def _find_class(module: str, name: str, local_events: list[type]) -> Any:
     module = resolve(module) if len(module) < 1000 else ""  # its time is quadratic
     if module and module not in sys.modules:
         named(f"{module}.{name}")  # imports its package, if that is registered
-    found: Any = sys.modules.get(module)
+    member: Any = sys.modules.get(module)
     for part in name.split("."):  # not getattr, which may import
-        found = getattr(found, "__dict__", {}).get(part)
-    if isinstance(found, type):
-        return found
-    same = [x for x in local_events if (x.__module__, x.__qualname__) == (module, name)]
+        member = getattr(member, "__dict__", {}).get(part)
+    if isinstance(member, type):
+        return member
+    same = [
+        event
+        for event in local_events
+        if (event.__module__, event.__qualname__) == (module, name)
+    ]
     return same[0] if len(same) == 1 else None

@@ -140,9 +140,9 @@ def k_closest(
             exact += 1
         elif not evidence:
             detail, evidence = _counterexample(node.name, key, got, want, error)
-    found = f"exact {size} closest alive nodes" if size > 1 else "closest alive node"
+    expected = f"exact {size} closest alive nodes" if size > 1 else "closest alive node"
     verdict = Verdict(
-        f"lookups return the {found}", exact, len(chosen), detail, evidence
+        f"lookups return the {expected}", exact, len(chosen), detail, evidence
     )
     is_known = distance is not None or _fits_xor(answers)
     return _unless_assumed(verdict, "" if is_known else NO_DISTANCE)
@@ -159,9 +159,9 @@ def _candidates(
 ) -> list[int]:
     """Return the ids that a node's lookup may find; in Kademlia, not its own."""
     counts_itself = hasattr(result, "id") or (
-        distance not in (xor, None) and any(one.id == node.id for one in result)
+        distance not in (xor, None) and any(contact.id == node.id for contact in result)
     )
-    return [one.id for one in snapshot.alive if counts_itself or one is not node]
+    return [peer.id for peer in snapshot.alive if counts_itself or peer is not node]
 
 
 def _unless_assumed(verdict: Verdict, unknown: str) -> Verdict:
@@ -186,15 +186,15 @@ def _has_buckets(cluster: Watched, snapshot: Snapshot) -> bool:
 
 
 def _has_bucket_ranges(node: NodeSnapshot) -> bool:
-    found = (node.details or {}).get("buckets")
-    is_list = isinstance(found, list | tuple) and bool(found)
+    buckets = (node.details or {}).get("buckets")
+    is_list = isinstance(buckets, list | tuple) and bool(buckets)
     return is_list and all(
-        isinstance(one, Mapping) and "low" in one for one in found or ()
+        isinstance(bucket, Mapping) and "low" in bucket for bucket in buckets or ()
     )
 
 
 def _nearest(ids: Iterable[int], key: int, k: int, distance: Distance) -> list[int]:
-    return nsmallest(k, ids, key=lambda one: distance(one, key))
+    return nsmallest(k, ids, key=lambda node_id: distance(node_id, key))
 
 
 def closest(ids: Iterable[int], key: int, k: int) -> list[int]:
@@ -283,8 +283,8 @@ def holders(cluster: Watched, key: int | bytes | str, k: int | None = None) -> V
     if not nodes:
         return Verdict(_HELD, 0, 0, NO_LIVE_NODES)
     has_state = state_of(getattr(cluster, "protocol_class", None)) is not None
-    if not has_state and (found := ring_holders(nodes, number, k)):
-        held, want = found
+    if not has_state and (on_ring := ring_holders(nodes, number, k)):
+        held, want = on_ring
         return _judge_holders(number, held, want, len(want))
     return _holders_by_distance(cluster, snapshot, number, k)
 
@@ -333,8 +333,8 @@ def converged(cluster: Watched, k: int | None = None) -> Verdict:
     nodes = snapshot.alive
     if k is None and nodes and any(e.kind == rule.BUCKET for e in nodes[0].edges):
         k = _bucket_size(cluster, snapshot.nodes.index(nodes[0]))
-    found = rule.gaps(snapshot, k or 8)
-    verdict = _by_node("every node knows enough of the overlay", nodes, found)
+    gaps = rule.gaps(snapshot, k or 8)
+    verdict = _by_node("every node knows enough of the overlay", nodes, gaps)
     return _unless_links_are_unknown(cluster, nodes, verdict)
 
 
@@ -390,12 +390,12 @@ def _ids_in(result: Any) -> list[int] | None:
 def _counterexample(
     name: str, key: int, got: list[int], want: list[int], error: P2PError | None
 ) -> tuple[str, dict[str, Any]]:
-    missing = [one for one in want if one not in got]
+    missing = [node_id for node_id in want if node_id not in got]
     message = f"{name}, asked for {_id_text(key)}, "
     if error is not None:
         message += f"failed: {error}"
     elif missing:
-        lost = ", ".join(_id_text(one) for one in missing)
+        lost = ", ".join(_id_text(node_id) for node_id in missing)
         message += f"returned {len(got)} node{'s' * (len(got) != 1)} and not {lost}."
     elif sorted(got) == sorted(want):
         message += "returned the right nodes in a wrong order."
@@ -414,7 +414,7 @@ def _stored_keys(node: NodeSnapshot) -> set[int] | None:
     # Beside buckets, these are the infohashes of the Mainline DHT.
     swarms = details.get("peers", ()) if _has_bucket_ranges(node) else ()
     try:
-        return {int(Id.parse(one)) for one in (*details["items"], *swarms)}
+        return {int(Id.parse(key)) for key in (*details["items"], *swarms)}
     except (TypeError, ValueError):  # an attribute that only has this name
         return None
 
@@ -453,11 +453,11 @@ def broken_rule(node: NodeSnapshot, k: int | None = None) -> str:
     if "buckets" not in details:
         return f"{node.name} has no buckets to examine"
     size = int(details["k"]) if k is None else k
-    ranges = sorted((one["low"], one["high"]) for one in details["buckets"])
-    found = _partition_error(ranges, node.id, 1 << int(details.get("id_bits", 160)))
+    ranges = sorted((bucket["low"], bucket["high"]) for bucket in details["buckets"])
+    error = _partition_error(ranges, node.id, 1 << int(details.get("id_bits", 160)))
     for bucket in details["buckets"]:
-        found = found or _bucket_error(bucket, node.id, size)
-    return f"{node.name}: {found}" if found else ""
+        error = error or _bucket_error(bucket, node.id, size)
+    return f"{node.name}: {error}" if error else ""
 
 
 def ideal_size(ids: Sequence[int], own: int, k: int) -> int:
@@ -502,9 +502,9 @@ def _bucket_error(bucket: dict[str, Any], own: int, k: int) -> str:
         return f"{name} holds the node itself"
     if len({*contacts, *spares}) != len(contacts) + len(spares):
         return f"{name} holds a contact twice"
-    for one in [*contacts, *spares]:
-        if not bucket["low"] <= one < bucket["high"]:
-            return f"{name} holds {_id_text(one)}, which is not in its range"
+    for contact_id in [*contacts, *spares]:
+        if not bucket["low"] <= contact_id < bucket["high"]:
+            return f"{name} holds {_id_text(contact_id)}, which is not in its range"
     if spares and len(contacts) < k:
         return f"{name} keeps a spare contact although the bucket is not full"
     return ""

@@ -63,25 +63,25 @@ def edge_kinds(nodes: Sequence[NodeSnapshot]) -> set[str]:
 def _bucket_gaps(nodes: Sequence[NodeSnapshot], k: int, _: int) -> dict[str, str]:
     ids = sorted({node.id for node in nodes})
     alive = frozenset(ids)
-    found = {}
+    problems = {}
     for node in nodes:
         known = _known_by_distance(node, alive)
         for bits, low, high in branches(ids, node.id):
             need = min(k, high - low)
             if known.get(bits, 0) < need:
-                found[node.name] = (
+                problems[node.name] = (
                     f"{node.name} knows {known.get(bits, 0)} of the {high - low} alive "
                     f"nodes at XOR distances of {bits} bits and needs {need}"
                 )
                 break
-    return found
+    return problems
 
 
 def _known_by_distance(node: NodeSnapshot, alive: frozenset[int]) -> dict[int, int]:
     """Count the alive nodes that `node` knows, by bit length of their distance."""
     own = node.id
     known = {edge.to.id for edge in node.edges} & alive
-    return Counter([(one ^ own).bit_length() for one in known])
+    return Counter([(peer_id ^ own).bit_length() for peer_id in known])
 
 
 def disconnected_nodes(nodes: Sequence[NodeSnapshot]) -> dict[str, str]:
@@ -100,15 +100,15 @@ def disconnected_nodes(nodes: Sequence[NodeSnapshot]) -> dict[str, str]:
 def _member_gaps(nodes: Sequence[NodeSnapshot], k: int, _: int) -> dict[str, str]:
     """Return the nodes that do not list every other alive node as a member."""
     addresses = {node.address for node in nodes}
-    found = {}
+    problems = {}
     for node in nodes:
         listed = {edge.to.address for edge in node.edges if edge.kind == MEMBER}
         if lacking := len(addresses - listed - {node.address}):
-            found[node.name] = (
+            problems[node.name] = (
                 f"{node.name} does not list {lacking} of the {len(nodes) - 1} other "
                 "alive nodes as alive"
             )
-    return found
+    return problems
 
 
 def _components(nodes: Sequence[NodeSnapshot]) -> list[list[NodeSnapshot]]:

@@ -41,29 +41,29 @@ def receipts(
     event class to count; by default that of the earliest matching event, so that query
     hits, which carry the query's id, do not count as receipts of the query.
     """
-    found = [
+    arrivals = [
         (record.at_s, heard.hops, record, heard)
         for record in kept(trace)
         if (heard := receipt_of(record.event)) is not None and heard.what == what
     ]
-    found.sort(key=lambda one: one[:2])
-    origins_s = (at_s for at_s, _, _, heard in found if heard.sender is None)
+    arrivals.sort(key=lambda arrival: arrival[:2])
+    origins_s = (at_s for at_s, _, _, heard in arrivals if heard.sender is None)
     check_item(trace, what, next(origins_s, -inf))
-    if kind is None and found:
-        kind = type(found[0][2].event)
+    if kind is None and arrivals:
+        kind = type(arrivals[0][2].event)
     return [
         Receipt(at_s, record.node, heard.sender, hops, type(record.event).__name__)
-        for at_s, hops, record, heard in found
+        for at_s, hops, record, heard in arrivals
         if type(record.event) is kind
     ]
 
 
 def first_heard(trace: Iterable[Record], what: Any) -> dict[str, Receipt]:
     """Return each node's first receipt of an item, by node name, in time order."""
-    found: dict[str, Receipt] = {}
-    for one in receipts(trace, what):
-        found.setdefault(one.node, one)
-    return found
+    firsts: dict[str, Receipt] = {}
+    for receipt in receipts(trace, what):
+        firsts.setdefault(receipt.node, receipt)
+    return firsts
 
 
 __all__ = [
@@ -126,8 +126,8 @@ def tellers(
 ) -> dict[str, str | None]:
     """Return each node's parent in the dissemination tree; None for the origin."""
     return {
-        node: None if one.sender is None else names.get(tuple(one.sender))
-        for node, one in first_heard(trace, rumor).items()
+        node: None if receipt.sender is None else names.get(tuple(receipt.sender))
+        for node, receipt in first_heard(trace, rumor).items()
     }
 
 
@@ -159,8 +159,12 @@ def epidemic(
     before : Counters, optional
         The counters as they were when it began; zero if not given.
     """
-    heard = [one for one in first_heard(trace, rumor).values() if one.node in sites]
-    times = [one.at_s for one in heard]
+    heard = [
+        receipt
+        for receipt in first_heard(trace, rumor).values()
+        if receipt.node in sites
+    ]
+    times = [receipt.at_s for receipt in heard]
     began_s = min(times, default=0.0)
     last_s = max(times, default=0.0)
     rounds = [
@@ -175,7 +179,7 @@ def epidemic(
         last_rounds=max(rounds, default=0),
         mean_rounds=sum(rounds) / max(len(rounds), 1),
         last_s=last_s - began_s,
-        most_hops=max((one.hops for one in heard), default=0),
+        most_hops=max((receipt.hops for receipt in heard), default=0),
     )
 
 
@@ -210,8 +214,12 @@ def same_data(cluster: Any, table: str = "data") -> Verdict:
     differing = [name for name in others if tables[name] != tables[first]]
     if not differing:
         return Verdict(claim, len(tables), len(tables))
-    one, other = tables[first], tables[differing[0]]
-    keys = [k for k in {**one, **other} if one.get(k) != other.get(k)]
+    first_table, other_table = tables[first], tables[differing[0]]
+    keys = [
+        k
+        for k in {**first_table, **other_table}
+        if first_table.get(k) != other_table.get(k)
+    ]
     detail = f"{first} and {differing[0]} differ in {len(keys)} keys."
     evidence = {"nodes": (first, differing[0]), "keys": keys}
     right = len(tables) - len(differing)

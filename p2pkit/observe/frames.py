@@ -74,10 +74,12 @@ class NodeLook(msgspec.Struct, frozen=True, omit_defaults=True):
 
     def colors(self) -> list[str]:
         """Return the color of every part that has a category or a hue."""
-        found = [self.color] if isinstance(self.color, str) else []
-        found += (*self.cells, *self.rings, *(self.sees or {}).values())
-        found += [key[2] for key in self.keys] + [one[3] for one in self.ranges]
-        return found + [trail[2] for trail in self.trails]
+        colors = [self.color] if isinstance(self.color, str) else []
+        colors += (*self.cells, *self.rings, *(self.sees or {}).values())
+        colors += [key[2] for key in self.keys] + [
+            id_range[3] for id_range in self.ranges
+        ]
+        return colors + [trail[2] for trail in self.trails]
 
 
 class Legend(msgspec.Struct, frozen=True):
@@ -98,7 +100,9 @@ def _extended(samples: Samples, more: Samples) -> Samples:
     """Append samples; keep the last of each step, and what `CHART_S` needs."""
     if not more:
         return samples
-    kept = list({one[0] // CHART_STEP_S: one for one in samples + more}.values())
+    kept = list(
+        {sample[0] // CHART_STEP_S: sample for sample in samples + more}.values()
+    )
     older = sum(at_s < kept[-1][0] - CHART_S for at_s, _ in kept)
     return tuple(kept[max(older - 1, 0) :])
 
@@ -328,7 +332,7 @@ def merged(older: Frame, newer: Frame, most_marks: int) -> Frame:
     At most the latest `most_marks` marks are kept; dropped messages are counted in
     `let_go`.
     """
-    nodes = {one.name: one for one in older.nodes + newer.nodes}
+    nodes = {node.name: node for node in older.nodes + newer.nodes}
     for name in newer.gone:
         nodes.pop(name, None)
     gone = dict.fromkeys(older.gone + newer.gone)
@@ -336,10 +340,10 @@ def merged(older: Frame, newer: Frame, most_marks: int) -> Frame:
     removed = dict.fromkeys(older.unlinked)
     _add_or_cancel(removed, added, newer.unlinked)
     _add_or_cancel(added, removed, newer.linked)
-    notes = {(one.at_s, one.text): one for one in older.notes + newer.notes}
+    notes = {(note.at_s, note.text): note for note in older.notes + newer.notes}
     marks = older.marks + newer.marks
     spare = marks[: max(0, len(marks) - most_marks)]
-    messages = sum(one.kind == "message" for one in spare)
+    messages = sum(mark.kind == "message" for mark in spare)
     return Frame(
         number=newer.number,
         at_s=newer.at_s,
@@ -483,7 +487,9 @@ class MessageTransit(msgspec.Struct, frozen=True):
     @property
     def at_s(self) -> float:
         """When the message was first observed, sent or received, in run seconds."""
-        return min(one for one in (self.sent_s, self.heard_s) if one is not None)
+        return min(
+            time_s for time_s in (self.sent_s, self.heard_s) if time_s is not None
+        )
 
 
 def pair(
@@ -618,7 +624,7 @@ def _format_value(value: Any) -> str:
         more = f"... ({len(value)} bytes)" if len(value) > PREVIEW_BYTES else ""
         return f"{text}{more}" or "(empty)"
     if isinstance(value, (tuple, list)):
-        items = ", ".join(_format_value(one) for one in value[:PREVIEW_ITEMS])
+        items = ", ".join(_format_value(element) for element in value[:PREVIEW_ITEMS])
         more = f", ... ({len(value)} items)" if len(value) > PREVIEW_ITEMS else ""
         return f"({items}{more})"
     if isinstance(value, msgspec.Struct):

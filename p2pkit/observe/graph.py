@@ -106,10 +106,10 @@ class _CompleteEdges:
             graph._pred[name] = _LazyRow(self._into, name, len(self._kinds) - is_source)
 
     def _out_of(self, name: str) -> dict[str, Any]:
-        return {one: self._edge(name, one) for one in self._names if one != name}
+        return {peer: self._edge(name, peer) for peer in self._names if peer != name}
 
     def _into(self, name: str) -> dict[str, Any]:
-        return {kind: self._edge(kind, name) for kind in self._kinds if kind != name}
+        return {peer: self._edge(peer, name) for peer in self._kinds if peer != name}
 
     def _edge(self, source: str, target: str) -> dict[str, Any]:
         """Return an edge's attributes; networkx needs one object in both its rows."""

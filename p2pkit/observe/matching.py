@@ -84,7 +84,9 @@ class Matcher(Generic[Message]):
     def _remove(self, key: Hashable, message: Message) -> None:
         messages = self.in_flight[key]
         # By identity: an equal message may be in flight too.
-        del messages[next(at for at, one in enumerate(messages) if one is message)]
+        del messages[
+            next(index for index, other in enumerate(messages) if other is message)
+        ]
         self.count -= 1
         if not messages:
             del self.in_flight[key]

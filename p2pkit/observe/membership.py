@@ -33,7 +33,7 @@ def agreement(snapshot: Snapshot) -> Verdict:
     """
     nodes = snapshot.alive
     alive = {node.address for node in nodes}
-    unknown = {one.address for one in snapshot.nodes if one.state == "paused"}
+    unknown = {node.address for node in snapshot.nodes if node.state == "paused"}
     claim = "every alive node lists exactly the alive nodes"
     right = 0
     first = ""

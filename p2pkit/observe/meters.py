@@ -48,15 +48,21 @@ class AttackMeters:
         """Record an honest node's get or lookup result; None if absent or failed."""
         if verb == "get":
             self._reads.append(result is not None)
-        elif isinstance(result, list) and all(isinstance(x, Contact) for x in result):
-            self._found.append([one.id in self.attackers for one in result])
+        elif isinstance(result, list) and all(
+            isinstance(contact, Contact) for contact in result
+        ):
+            self._found.append([contact.id in self.attackers for contact in result])
 
     def read(self) -> tuple[Meter, ...]:
         """Return the meters that have data, and then the status lines."""
         meters = []
-        if found := [one for lookup in self._found for one in lookup]:
-            text = f"{sum(found)} of the last {len(found)} closest nodes found"
-            meters.append(Meter("Captured share", text, sum(found) / len(found), True))
+        if captured := [
+            is_attacker for lookup in self._found for is_attacker in lookup
+        ]:
+            text = f"{sum(captured)} of the last {len(captured)} closest nodes found"
+            meters.append(
+                Meter("Captured share", text, sum(captured) / len(captured), True)
+            )
         if reads := self._reads:
             text = f"{sum(reads)} of the last {len(reads)} reads found a value"
             meters.append(Meter("Read success", text, sum(reads) / len(reads)))

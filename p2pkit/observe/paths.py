@@ -262,7 +262,7 @@ _NO_PATH = (
 def _lookup_hops(
     finished: Finished, source: str, named: Mapping[Any, str]
 ) -> list[Hop]:
-    found = []
+    hops = []
     for number, step in enumerate(finished.steps, start=1):
         before = _forwarder(step, finished.steps)
         sender = source if before is None else name_of(before, named)
@@ -272,17 +272,17 @@ def _lookup_hops(
             text = f"{sender} forwards the request to {peer}"
         elif _is_forwarded_by(step, finished.steps):
             text = f"{sender} sends the request to {peer}"
-        elif step.hop > 1 and not any(one.returned for one in finished.steps):
+        elif step.hop > 1 and not any(other.returned for other in finished.steps):
             text = f"{peer} answers {sender} from {step.hop} hops away"
         else:
             text = f"{sender} asks {peer}; {peer} {_describe_reply(step, named)}"
         ok = step.outcome == ANSWERED
         depth = max(step.hop, 1)
         hop = (step.asked_s, took_s, sender, peer, finished.verb, ok, number, depth)
-        returned = tuple(name_of(one, named) for one in step.returned)
+        returned = tuple(name_of(peer_id, named) for peer_id in step.returned)
         role = "unneeded" if step.outcome == UNANSWERED else ""
-        found.append(Hop(*hop, text, returned, role))
-    return found
+        hops.append(Hop(*hop, text, returned, role))
+    return hops
 
 
 def forwarder(step: Step, steps: tuple[Step, ...]) -> int | None:
@@ -301,21 +301,21 @@ def _forwarder(step: Step, steps: tuple[Step, ...]) -> int | None:
     """Return the peer before a step of a recursive lookup or of a walk."""
     if (peer := forwarder(step, steps)) is not None:
         return peer
-    before = [one for one in steps if one.hop == step.hop - 1]
+    before = [other for other in steps if other.hop == step.hop - 1]
     if len(before) == 1 and not before[0].returned:  # a walk: no peer names another
         return before[0].peer if before[0].ended_s <= step.asked_s else None
     return None
 
 
 def _is_forwarded_by(step: Step, steps: tuple[Step, ...]) -> bool:
-    later = (one for one in steps if (one.peer,) == step.returned)
-    return any(_forwarder(one, steps) == step.peer for one in later)
+    later = (other for other in steps if (other.peer,) == step.returned)
+    return any(_forwarder(other, steps) == step.peer for other in later)
 
 
 def _describe_reply(step: Step, named: Mapping[Any, str]) -> str:
     if step.outcome != ANSWERED:
         return "is no longer needed" if step.outcome == UNANSWERED else "times out"
-    shown = [name_of(one, named) for one in step.returned[:MAX_NAMED]]
+    shown = [name_of(peer_id, named) for peer_id in step.returned[:MAX_NAMED]]
     if len(step.returned) > MAX_NAMED:
         shown.append(f"{len(step.returned) - MAX_NAMED} more")
     if not shown:
@@ -333,15 +333,15 @@ def _hops_of_list(
         return _from_records(rows, trace, named)
     if not all(hasattr(row, "sent_s") for row in rows):
         raise LocalProtocolError(_NO_PATH.format(f"list of {type(rows[0]).__name__}"))
-    timed = [(one.heard_s if one.sent_s is None else one.sent_s, one) for one in rows]
-    found = []
-    for number, (at_s, row) in enumerate(sorted(timed, key=lambda one: one[0]), 1):
+    timed = [(row.heard_s if row.sent_s is None else row.sent_s, row) for row in rows]
+    hops = []
+    for number, (at_s, row) in enumerate(sorted(timed, key=lambda pair: pair[0]), 1):
         took_s = 0.0 if row.heard_s is None else row.heard_s - at_s
         text = f"{row.source} sends {row.kind or 'a message'} to {row.target}"
         text += f"; it is lost ({row.lost})" if row.lost else ""
         hop = (at_s, took_s, row.source, row.target, row.kind, not row.lost, number)
-        found.append(Hop(*hop, caption=text))
-    return found
+        hops.append(Hop(*hop, caption=text))
+    return hops
 
 
 def _from_records(
@@ -365,9 +365,9 @@ def news_of(news: Any, trace: Iterable[Record]) -> list[Receipt]:
     if isinstance(news, Record) and (heard := receipt_of(news.event)) is not None:
         kind = type(news.event)
         return receipts(trace, heard.what, kind) or receipts([news], heard.what, kind)
-    found = receipts(trace, news)
-    if found:
-        return found
+    deliveries = receipts(trace, news)
+    if deliveries:
+        return deliveries
     shown = news.hex() if isinstance(news, bytes) else news
     if may_lack_item(trace, news):
         reason = (
@@ -386,17 +386,28 @@ def _broadcast_hops(deliveries: list[Receipt], named: Mapping[Any, str]) -> list
     """Return the hops of the dissemination tree, using each node's first receipt."""
     depth: dict[str, int] = {}
     hops: list[Hop] = []
-    for one in deliveries:
-        if one.node in depth:
+    for receipt in deliveries:
+        if receipt.node in depth:
             continue
-        if one.sender is None:
-            depth[one.node] = 0
+        if receipt.sender is None:
+            depth[receipt.node] = 0
             continue
-        sender = name_of(one.sender, named)
-        depth[one.node] = depth.get(sender, 0) + 1
-        hop = (one.at_s, 0.0, sender, one.node, one.kind, True, len(hops) + 1)
-        text = f"{one.node} first receives it from {sender}, at hop {depth[one.node]}"
-        hops.append(Hop(*hop, depth[one.node], text))
+        sender = name_of(receipt.sender, named)
+        depth[receipt.node] = depth.get(sender, 0) + 1
+        hop = (
+            receipt.at_s,
+            0.0,
+            sender,
+            receipt.node,
+            receipt.kind,
+            True,
+            len(hops) + 1,
+        )
+        text = (
+            f"{receipt.node} first receives it from {sender}, "
+            f"at hop {depth[receipt.node]}"
+        )
+        hops.append(Hop(*hop, depth[receipt.node], text))
     return hops
 
 

@@ -95,7 +95,9 @@ def appendages(cluster: Watched) -> Verdict:
         return Verdict(claim, 0, 0, NO_RING)
     cycles = _cycles(places)
     largest = max(map(set, cycles), key=len, default=set())
-    off_cycle = [one.node for index, one in enumerate(places) if index not in largest]
+    off_cycle = [
+        place.node for index, place in enumerate(places) if index not in largest
+    ]
     evidence = {"appendages": off_cycle, "cycles": len(cycles)}
     detail = f"There are {len(cycles)} cycles." if len(cycles) > 1 else ""
     if off_cycle and not detail:
@@ -238,14 +240,16 @@ def _check_positions(
     state = state_of(getattr(cluster, "protocol_class", None))
     if state is not None and SUCCESSOR in state.links and needs not in state.links:
         return Verdict(claim, 0, 0, no_links_of_kind(needs))
-    found = {
+    problems = {
         (place.node, place.id): rule(places, index, shared)
         for index, place in enumerate(places)
     }
-    wrong = {name: why for (name, _), why in found.items() if why}
-    right = sum(not why for why in found.values())
+    wrong = {name: why for (name, _), why in problems.items() if why}
+    right = sum(not why for why in problems.values())
     detail = next((f"{name} {why}." for name, why in wrong.items()), "")
-    return Verdict(claim, right, len(found), detail, {"wrong": wrong} if wrong else {})
+    return Verdict(
+        claim, right, len(problems), detail, {"wrong": wrong} if wrong else {}
+    )
 
 
 def _wrong_successor(
@@ -274,7 +278,7 @@ def _wrong_predecessor(
     places: Sequence[RingPosition], index: int, shared: RingParameters
 ) -> str:
     place = places[index]
-    by_id = {one.id: one for one in places}
+    by_id = {other.id: other for other in places}
     if not place.successors:
         return "" if len(places) == 1 else "has no successor"
     after = by_id.get(place.successors[0])
@@ -289,7 +293,7 @@ def _wrong_finger(
     places: Sequence[RingPosition], index: int, shared: RingParameters
 ) -> str:
     place = places[index]
-    ids = [one.id for one in places]
+    ids = [other.id for other in places]
     for number, got in enumerate(place.fingers):
         want = ids[owner_of(ids, (place.id + (1 << number)) % (1 << shared.id_bits))]
         if got != want and len(places) > 1:
@@ -299,9 +303,9 @@ def _wrong_finger(
 
 
 def _cycles(places: Sequence[RingPosition]) -> list[list[int]]:
-    at = {place.id: index for index, place in enumerate(places)}
+    index_of = {place.id: index for index, place in enumerate(places)}
     alive = [
-        [at[successor] for successor in place.successors if successor in at]
+        [index_of[successor] for successor in place.successors if successor in index_of]
         for place in places
     ]
     after = [some[0] if some else index for index, some in enumerate(alive)]
@@ -316,16 +320,16 @@ def cycles_of(following: Mapping[T, T]) -> list[list[T]]:
     >>> cycles_of({"a": "b", "b": "a", "c": "a", "d": "d"})
     [['a', 'b'], ['d']]
     """
-    seen: dict[T, T] = {}  # each node's starting point
+    start_of: dict[T, T] = {}  # each node's starting point
     cycles = []
     for start in following:
         path = []
         node = start
-        while node not in seen:
-            seen[node] = start
+        while node not in start_of:
+            start_of[node] = start
             path.append(node)
             node = following[node]
-        if seen[node] == start:
+        if start_of[node] == start:
             cycles.append(path[path.index(node) :])
     return cycles
 
@@ -365,7 +369,7 @@ def ring_holders(
 
 
 def _format_ids(ids: Sequence[int], shared: RingParameters) -> str:
-    return ", ".join(short(one, shared.id_bits) for one in ids) or "nobody"
+    return ", ".join(short(node_id, shared.id_bits) for node_id in ids) or "nobody"
 
 
 # Ring positions, extracted from snapshots together with their neighbors.
@@ -383,8 +387,8 @@ POSITION = "position"
 
 def positions_from_edges(nodes: Sequence[NodeSnapshot]) -> list[RingPosition]:
     """Return the nodes' positions in ring order, as derived from their edges."""
-    found = (place for node in nodes for place in _node_positions(node))
-    return sorted(found, key=lambda place: place.id)
+    places = (place for node in nodes for place in _node_positions(node))
+    return sorted(places, key=lambda place: place.id)
 
 
 def positions_from_details(
@@ -392,27 +396,27 @@ def positions_from_details(
 ) -> tuple[list[RingPosition], RingParameters | None]:
     """Return the positions and the ring parameters, read from the nodes' details."""
     shared = None
-    found = []
+    places = []
     for node in nodes:
         details = require_details(node)
         names = ("id_bits", "successors", "replicas")
         if not all(name in details for name in names):
             continue
-        for one in details.get("positions", ()):
+        for position in details.get("positions", ()):
             shared = RingParameters(*(int(details[name]) for name in names))
-            after = tuple(one["successors"])
-            fingers = tuple(one["fingers"])
+            after = tuple(position["successors"])
+            fingers = tuple(position["fingers"])
             place = RingPosition(
                 node.name,
                 node.address,
-                one["id"],
+                position["id"],
                 after,
-                one["predecessor"],
+                position["predecessor"],
                 fingers,
-                tuple(one["items"]),
+                tuple(position["items"]),
             )
-            found.append(place)
-    return sorted(found, key=lambda place: place.id), shared
+            places.append(place)
+    return sorted(places, key=lambda place: place.id), shared
 
 
 def owner_of(ids: Sequence[int], key: int) -> int:
@@ -452,20 +456,20 @@ def key_gaps(nodes: Sequence[NodeSnapshot]) -> dict[str, str]:
     Only positions that report `is_full` are checked, and a full owner lacks nothing.
     """
     places = [
-        (one["id"], node.name, one)
+        (position["id"], node.name, position)
         for node in nodes
-        for one in (node.details or {}).get("positions", ())
-        if "is_full" in one
+        for position in (node.details or {}).get("positions", ())
+        if "is_full" in position
     ]
     places.sort(key=lambda place: place[0])
     ids = [place[0] for place in places]
-    found = dict[str, str]()
+    gaps = dict[str, str]()
     for _, name, place in places:
         for key, version in place["items"].items():
             _, owner_name, owner = places[owner_of(ids, key)]
             if owner["items"].get(key, 0) < version and not owner["is_full"]:
-                found[name] = f"{name} has not handed {_id_text(key)} to {owner_name}"
-    return found
+                gaps[name] = f"{name} has not handed {_id_text(key)} to {owner_name}"
+    return gaps
 
 
 def true_fingers(ids: Sequence[int], own: int, id_bits: int) -> list[int]:
@@ -476,55 +480,57 @@ def true_fingers(ids: Sequence[int], own: int, id_bits: int) -> list[int]:
     >>> true_fingers([1, 8, 14, 21, 32, 38, 42, 48, 51, 56], own=8, id_bits=6)
     [14, 21, 32, 42]
     """
-    found = list[int]()
+    fingers = list[int]()
     index = 0
     whole = 1 << id_bits
     while index < id_bits:
-        one = ids[owner_of(ids, (own + (1 << index)) % whole)]
-        if one == own:
+        finger = ids[owner_of(ids, (own + (1 << index)) % whole)]
+        if finger == own:
             break  # wrapped around: no other node is that far away
-        found.append(one)
-        index = ((one - own) % whole).bit_length()
-    return found
+        fingers.append(finger)
+        index = ((finger - own) % whole).bit_length()
+    return fingers
 
 
 def _link_gaps(places: Sequence[RingPosition], k: int) -> dict[str, str]:
     longest = max((len(place.successors) for place in places), default=0)
     has_predecessors = any(place.predecessor is not None for place in places)
-    found: dict[str, str] = {}
+    gaps: dict[str, str] = {}
     for index, place in enumerate(places):
         want = next_ids(places, index, max(1, min(longest, k)))
         got = list(place.successors[: len(want)])
         before = places[index - 1].id if len(places) > 1 else None
         if got != want:
-            wrong = next(i for i, one in enumerate(want) if got[i : i + 1] != [one])
+            wrong = next(
+                i for i, successor in enumerate(want) if got[i : i + 1] != [successor]
+            )
             text = (
                 f"{place.node} lacks {_id_text(want[wrong])} as successor {wrong + 1}"
             )
-            found.setdefault(place.node, text)
+            gaps.setdefault(place.node, text)
         elif has_predecessors and len(places) > 1 and place.predecessor != before:
             text = f"{place.node} lacks {_id_text(before or 0)} as predecessor"
-            found.setdefault(place.node, text)
-    return found
+            gaps.setdefault(place.node, text)
+    return gaps
 
 
 def _finger_gaps(places: Sequence[RingPosition], id_bits: int) -> dict[str, str]:
     if not any(place.fingers for place in places):
         return {}  # this ring does not use fingers
     ids = [place.id for place in places]
-    found = dict[str, str]()
+    gaps = dict[str, str]()
     for place in places:
         want = true_fingers(ids, place.id, id_bits)
         got = place.fingers
-        lacks = [one for one in want if one not in got]
-        stale = [one for one in got if one is not None and one not in want]
+        lacks = [finger for finger in want if finger not in got]
+        stale = [finger for finger in got if finger is not None and finger not in want]
         if lacks:
             text = f"{place.node} lacks {short(lacks[0], id_bits)} as a finger"
-            found.setdefault(place.node, text)
+            gaps.setdefault(place.node, text)
         elif stale:
             text = f"{place.node} has {short(stale[0], id_bits)} as a finger, wrongly"
-            found.setdefault(place.node, text)
-    return found
+            gaps.setdefault(place.node, text)
+    return gaps
 
 
 def _node_positions(node: NodeSnapshot) -> Iterator[RingPosition]:

@@ -177,7 +177,7 @@ class Kept:
         if self.about.get("routers"):
             named("turn")  # the events of NAT traversal
         old = LegacyReader(version, kind, module)
-        records = [old.read(one, Record) for one in split_records(trace)]
+        records = [old.read(record, Record) for record in split_records(trace)]
         snapshot, calls, *rest = decode(end) if version > 1 else (None, [])
         calls = [old.read_call(call, any(rest)) for call in calls]
         if version == 2 and len(calls) == OLD_LIMIT:
@@ -187,7 +187,9 @@ class Kept:
         # A lower bound, since a node counts its events from its last start.
         stored = Counter(record.node for record in records)
         nodes = self._snapshot.nodes if self._snapshot else ()
-        missing = sum(max(0, x.counters.events - stored[x.name]) for x in nodes)
+        missing = sum(
+            max(0, node.counters.events - stored[node.name]) for node in nodes
+        )
         self._trace.let_go = missing
         if missing:
             self._trace.gap = f"lacks at least {missing:,} records that nodes emitted"

@@ -115,7 +115,7 @@ def floods(graph: Graph, source: Any, ttls: Iterable[float]) -> dict[float, Floo
     ttls = list(ttls)
     cutoff = None if inf in ttls else int(max(ttls))
     depth = dict(nx.single_source_shortest_path_length(graph, source, cutoff))
-    found = {}
+    by_ttl = {}
     for ttl in ttls:
         within = {node: hops for node, hops in depth.items() if hops <= ttl}
         messages = sum(
@@ -123,8 +123,8 @@ def floods(graph: Graph, source: Any, ttls: Iterable[float]) -> dict[float, Floo
             for node, hops in within.items()
             if hops < ttl
         )
-        found[ttl] = Flood(len(within), messages, within)
-    return found
+        by_ttl[ttl] = Flood(len(within), messages, within)
+    return by_ttl
 
 
 def tree_reach(degree: int, ttl: int) -> int:
@@ -151,7 +151,7 @@ def overlay(snapshot: Snapshot) -> Graph:
 
 def heard(records: Iterable[Record], query: bytes) -> dict[str, int]:
     """Return the hop count of each node that received a query; 0 for its source."""
-    return nearest({one.node: one.hops} for one in receipts(records, query))
+    return nearest({receipt.node: receipt.hops} for receipt in receipts(records, query))
 
 
 def measure(cluster: Any, asker: int, text: str, **how: Any) -> Outcome:
@@ -201,11 +201,11 @@ def asked(records: Iterable[Record], node: str) -> list[bytes]:
 
 def nearest(reached: Iterable[Mapping[str, int]]) -> dict[str, int]:
     """Return the fewest hops at which any of several queries reached each node."""
-    found: dict[str, int] = {}
-    for one in reached:
-        for node, hops in one.items():
-            found[node] = min(hops, found.get(node, hops))
-    return found
+    fewest_hops: dict[str, int] = {}
+    for hops_by_node in reached:
+        for node, hops in hops_by_node.items():
+            fewest_hops[node] = min(hops, fewest_hops.get(node, hops))
+    return fewest_hops
 
 
 def messages(counters: Counters) -> Counter[str]:
@@ -239,10 +239,10 @@ def reach(
     """
     depth = flood(graph, source, ttl).depth
     if hops:
-        wrong = [one for one in graph if heard.get(one) != depth.get(one)]
+        wrong = [node for node in graph if heard.get(node) != depth.get(node)]
     else:
-        wrong = [one for one in graph if (one in heard) != (one in depth)]
-    wrong += [one for one in heard if one not in graph]
+        wrong = [node for node in graph if (node in heard) != (node in depth)]
+    wrong += [node for node in heard if node not in graph]
     claim = "the flood reached all nodes within its TTL" + " by shortest paths" * hops
     if not wrong:
         return Verdict(claim, len(graph), len(graph))
@@ -264,7 +264,9 @@ def load_by_degree(
     loads: defaultdict[int, list[int]] = defaultdict(list)
     for degree, counters in nodes:
         both = (counters.sent, counters.received)
-        load = sum(one[k].messages for one in both for k in kinds if k in one)
+        load = sum(
+            tallies[k].messages for tallies in both for k in kinds if k in tallies
+        )
         loads[degree].append(load)
     return {degree: fmean(loads[degree]) for degree in sorted(loads)}
 
@@ -328,18 +330,18 @@ def recall(
     wrong.
     """
     names = {node.address: node.name for node in snapshot.nodes}
-    found = {(names.get(tuple(hit.address), ""), hit.name) for hit in hits}
+    returned = {(names.get(tuple(hit.address), ""), hit.name) for hit in hits}
     expected = truth(snapshot, text, asker)
-    wrong = sorted(found - expected)
-    missing = sorted(expected - found)
+    wrong = sorted(returned - expected)
+    missing = sorted(expected - returned)
     claim = f"{asker}'s search for {text!r} found " + ("some" if part else "all")
     detail = f"{wrong[0]} is not there. " if wrong else ""
     if missing and not part:
         detail += f"{missing[0]} was not found."
     if not expected:  # no matches exist: count one case, so the verdict is conclusive
         return Verdict(claim, int(not wrong), 1, detail, {"wrong": wrong})
-    total = 1 if part else len(expected | found)
-    right = int(bool(found) and not wrong) if part else len(expected & found)
+    total = 1 if part else len(expected | returned)
+    right = int(bool(returned) and not wrong) if part else len(expected & returned)
     return Verdict(claim, right, total, detail, {"wrong": wrong, "missing": missing})
 
 

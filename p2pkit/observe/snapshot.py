@@ -82,12 +82,12 @@ class Snapshot(msgspec.Struct, frozen=True):
 
 def linked_to_all(snapshot: Snapshot) -> dict[str, list[int]]:
     """Return the indexes of the nodes that share the edges to all nodes, by kind."""
-    found: dict[str, list[int]] = {}
+    by_kind: dict[str, list[int]] = {}
     for index, node in enumerate(snapshot.nodes):
         others = as_others(node.edges)
         if others and (others.own, len(others.members)) == (index, len(snapshot.nodes)):
-            found.setdefault(others[0].kind, []).append(index)
-    return found
+            by_kind.setdefault(others[0].kind, []).append(index)
+    return by_kind
 
 
 def with_edges(snapshot: Snapshot, edges: Mapping[int, Any]) -> Snapshot:

@@ -30,13 +30,13 @@ def restore_struct(
     msgspec always runs that hook. It has run on these values already and may change
     them again, so it gets copies that are then discarded.
     """
-    found = kind(**deepcopy(values))
-    for one in values.items():
-        msgspec.structs.force_setattr(found, *one)
-    if hasattr(found, "__dict__"):
-        vars(found).clear()  # what it cached about the copies
-        vars(found).update(attributes or {})
-    return found
+    struct = kind(**deepcopy(values))
+    for field in values.items():
+        msgspec.structs.force_setattr(struct, *field)
+    if hasattr(struct, "__dict__"):
+        vars(struct).clear()  # discard what the hook cached about the copies
+        vars(struct).update(attributes or {})
+    return struct
 
 
 def struct_reducer(kind: type[Any]) -> Callable[[Any], Any] | None:
@@ -48,9 +48,9 @@ def struct_reducer(kind: type[Any]) -> Callable[[Any], Any] | None:
         or kind.__reduce__ is not msgspec.Struct.__reduce__
     ):
         return None
-    return lambda one: (
+    return lambda struct: (
         restore_struct,
-        (kind, msgspec.structs.asdict(one), getattr(one, "__dict__", None)),
+        (kind, msgspec.structs.asdict(struct), getattr(struct, "__dict__", None)),
     )
 
 
@@ -181,7 +181,9 @@ def _object_key(value: Any) -> Hashable:
     if isinstance(value, msgspec.Struct):
         return kind, frozen(msgspec.structs.astuple(value))
     if is_dataclass(value):
-        compared = [getattr(value, one.name) for one in fields(value) if one.compare]
+        compared = [
+            getattr(value, field.name) for field in fields(value) if field.compare
+        ]
         return kind, frozen(compared)
     return frozen(value.tolist()) if hasattr(value, "tolist") else _EqualityKey(value)
 

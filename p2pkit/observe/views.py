@@ -191,10 +191,10 @@ class DeliveryStats(NamedTuple):
 
 def delivery(records: Iterable[Record], number: bytes) -> DeliveryStats:
     """Return a broadcast's delivery statistics; empty if the trace lacks it."""
-    found = receipts(records, number)
-    hops = max((one.hops for one in found), default=0)
-    took_s = found[-1].at_s - found[0].at_s if found else 0.0
-    return DeliveryStats(tuple(one.node for one in found), hops, took_s)
+    deliveries = receipts(records, number)
+    hops = max((receipt.hops for receipt in deliveries), default=0)
+    took_s = deliveries[-1].at_s - deliveries[0].at_s if deliveries else 0.0
+    return DeliveryStats(tuple(receipt.node for receipt in deliveries), hops, took_s)
 
 
 def delivered(

@@ -63,7 +63,7 @@ class Parameter:
             options = {"true": True, "false": False}
             text = text.lower()
         if kind is Actor:
-            options = {seat.name: stage[seat.index] for seat in stage.seats}
+            options = {node.name: stage[node.index] for node in stage.seats}
         if text not in options:
             expected = "a node's name" if kind is Actor else " or ".join(options)
             raise ValueError(expected)
@@ -94,7 +94,7 @@ class Action:
             takes = ", ".join(known) or "no parameters"
             reason = f"{self.name} has no parameter {unknown[0]!r}; it takes {takes}"
             raise LocalProtocolError(reason)
-        given = {}
+        arguments = {}
         for parameter in self.parameters:
             if (value := values.get(parameter.name)) is None:
                 if parameter.default is REQUIRED:
@@ -102,27 +102,30 @@ class Action:
                     raise LocalProtocolError(reason)
                 continue
             try:
-                given[parameter.name] = parameter.read(value, node.stage)
+                arguments[parameter.name] = parameter.read(value, node.stage)
             except ValueError as error:
                 reason = (
                     f"{self.name}: {parameter.name} must be {error}, not {brief(value)}"
                 )
                 raise LocalProtocolError(reason) from None
-        return self.script(node if self.at_node else node.stage, **given)
+        return self.script(node if self.at_node else node.stage, **arguments)
 
 
 def actions_of(kind: type[Any], description: Description) -> dict[str, Action]:
     """Return a protocol's declared actions, or else its methods with simple types."""
     if description.actions is not None:
-        return {it.name: it for it in (_action(kind, x) for x in description.actions)}
-    found = {}
+        return {
+            action.name: action
+            for action in (_action(kind, declared) for declared in description.actions)
+        }
+    actions = {}
     for verb in public_methods(kind):
         is_hook = verb.startswith("on_") or verb in getattr(kind, "_hooks", ())
         if not hasattr(Protocol, verb) and not is_hook:
             # A method gets no button if one of its parameters has no input field.
             with suppress(LocalProtocolError):
-                found[verb] = _action(kind, verb, untyped=None)
-    return found
+                actions[verb] = _action(kind, verb, untyped=None)
+    return actions
 
 
 def _action(
@@ -136,16 +139,20 @@ def _action(
         raise LocalProtocolError(reason)
     parameters = []
     signature = list(_inspect.signature(function).parameters.values())
-    for one in signature[1:]:
-        annotation = _annotation(function, one) or untyped
-        parameter = Parameter(one.name, annotation, one.default)
-        is_named = one.kind in (one.POSITIONAL_OR_KEYWORD, one.KEYWORD_ONLY)
+    for argument in signature[1:]:
+        annotation = _annotation(function, argument) or untyped
+        parameter = Parameter(argument.name, annotation, argument.default)
+        is_named = argument.kind in (
+            argument.POSITIONAL_OR_KEYWORD,
+            argument.KEYWORD_ONLY,
+        )
         if is_named and (parameter.choices or parameter.annotation in TYPES):
             parameters.append(parameter)
-        elif one.default is REQUIRED:
+        elif argument.default is REQUIRED:
             reason = (
-                f"the parameter {one.name} of the action {name} has no input field: "
-                "annotate it with str, bytes, int, float, bool, a Literal or Actor"
+                f"the parameter {argument.name} of the action {name} has no input "
+                "field: annotate it with str, bytes, int, float, bool, a Literal or "
+                "Actor"
             )
             raise LocalProtocolError(reason)
 
@@ -156,7 +163,7 @@ def _action(
     first_line = (inspect.getdoc(function) or "").partition("\n")[0]
     if isinstance(declared, str):
         return Action(name, first_line, tuple(parameters), call_method)
-    at_node = not any(_annotation(function, one) is Stage for one in signature[:1])
+    at_node = not any(_annotation(function, first) is Stage for first in signature[:1])
     return Action(name, first_line, tuple(parameters), function, at_node)
 
 
@@ -165,5 +172,5 @@ def _annotation(function: Callable[..., Any], parameter: inspect.Parameter) -> A
     hint = type_hint(function, parameter.annotation)
     if hint is Any:
         return None if parameter.default is REQUIRED else type(parameter.default)
-    others = [one for one in alternatives(hint) if one is not type(None)]
+    others = [member for member in alternatives(hint) if member is not type(None)]
     return others[0] if len(others) == 1 else hint

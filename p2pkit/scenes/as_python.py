@@ -80,7 +80,7 @@ class _CellWriter:
         if from_s is None:
             lines = list(self._constructor_lines())
             from_s = self._cluster.journal.started_s
-        used = {one.owner for one in entries}
+        used = {entry.owner for entry in entries}
         for entry in entries:
             lines += self._advance_lines(from_s, entry.before.at_s)
             lines.append(self._statement(entry, is_named=entry.number in used))
@@ -94,12 +94,12 @@ class _CellWriter:
 
     def _constructor_lines(self) -> Iterator[str]:
         kind = type(self._cluster)
-        given = dict(self._cluster.journal.arguments)
+        arguments = dict(self._cluster.journal.arguments)
         usual = signature(kind).parameters
-        first = given.pop("protocol_class")
+        first = arguments.pop("protocol_class")
         differing = {
             name: value
-            for name, value in given.items()
+            for name, value in arguments.items()
             if name not in usual or not _is_same(value, usual[name].default)
         }
         differing = unambiguous(kind.__init__, first, differing)
@@ -110,7 +110,9 @@ class _CellWriter:
 
     def _advance_lines(self, from_s: float, to_s: float) -> list[str]:
         if self._is_virtual:
-            return [f"cluster.advance({one!r})" for one in decimal_steps(from_s, to_s)]
+            return [
+                f"cluster.advance({step_s!r})" for step_s in decimal_steps(from_s, to_s)
+            ]
         waited_s = round(to_s - from_s, 1)
         return [f"cluster.advance({waited_s})"] if waited_s > 0 else []
 
@@ -172,9 +174,9 @@ class _CellWriter:
         if isinstance(value, msgspec.Struct):
             stored = msgspec.structs.asdict(value)  # without what an alias reads
             fields = {
-                one.name: stored[one.name]
-                for one in msgspec.structs.fields(value)
-                if not _is_same(stored[one.name], one.default)
+                field.name: stored[field.name]
+                for field in msgspec.structs.fields(value)
+                if not _is_same(stored[field.name], field.default)
             }
             return self._call(self._import_name(kind), (), fields)
         if isinstance(value, tuple) and hasattr(value, "_fields"):

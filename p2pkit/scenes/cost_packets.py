@@ -117,18 +117,22 @@ class Selection:
         """Return the copies on the wire, by link and payload."""
         # A round of gossip may serve several calls.
         distinct = {
-            sent: told for built in stories for sent, told in built.told.items()
+            sent: story_message
+            for built in stories
+            for sent, story_message in built.told.items()
         }
         wanted = defaultdict[Any, list[_Copy]](list)
-        for message, told in distinct.items():
+        for message, story_message in distinct.items():
             copies = copies_on_wire(self._run, message)
             self._dropped += not copies
             carried = message.carried()
             key = carried.source, carried.target, message.sent.what
             seen_s = message.arrived_s if message.receipts else message.due_s
             for copy in range(copies):
-                part = WASTE if copy else told.part
-                wanted[key].append(_Copy(seen_s, part, message, told.role == "lost"))
+                part = WASTE if copy else story_message.part
+                wanted[key].append(
+                    _Copy(seen_s, part, message, story_message.role == "lost")
+                )
         return wanted
 
     def _data_segments(self, segments: list[TcpPacket]) -> Iterator[int]:

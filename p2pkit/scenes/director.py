@@ -118,14 +118,14 @@ class Director:
 
     def about(self) -> dict[str, Any]:
         """Return the protocol's title, summary, hints, colors and action forms."""
-        it = self.description
+        description = self.description
         return {
-            "title": it.title,
-            "summary": it.summary,
+            "title": description.title,
+            "summary": description.summary,
             "settings": self._scene_settings(),
-            "hints": list(it.hints),
-            "colors": list(it.colors),
-            "layout": it.layout,
+            "hints": list(description.hints),
+            "colors": list(description.colors),
+            "layout": description.layout,
             "actions": [action.form() for action in self._actions.values()],
         }
 
@@ -167,9 +167,11 @@ class Director:
         if is_frozen or not run.carrier.is_up(record.host):
             return []
         reply = run.carrier.begin(record.host, "tables", record.name)
-        found = run.hosts.result(reply, "tables", CALL_TIMEOUT_S)
-        names = {key: one.name for one in run.records for key in (one.id, one.address)}
-        return [with_names(table, more, names) for table, more in found]
+        tables = run.hosts.result(reply, "tables", CALL_TIMEOUT_S)
+        names = {
+            key: peer.name for peer in run.records for key in (peer.id, peer.address)
+        }
+        return [with_names(table, more, names) for table, more in tables]
 
     @record_calls
     def begin(
@@ -343,13 +345,22 @@ def _run_round(workload: Callable[[Stage], Script], stage: Stage) -> Script:
 
 
 def _last_path(stage: Stage, node: str) -> Record | None:
-    """Return the last broadcast that a node began during a script, or else lookup.
+    """Return a node's last broadcast during a script, or else its last lookup.
 
-    A search by flooding is both, but its steps are only the hits.
+    Only broadcasts that the node originated count. A search by flooding is both a
+    broadcast and a lookup, but the steps of that lookup are only the hits.
     """
-    own = [one for one in stage.records() if one.node == node] if node else []
-    origins = [x for x in own if (it := receipt_of(x.event)) and it.sender is None]
-    lookups = [x for x in own if isinstance(x.event, Finished) and x.event.steps]
+    own = [record for record in stage.records() if record.node == node] if node else []
+    origins = [
+        record
+        for record in own
+        if (receipt := receipt_of(record.event)) and receipt.sender is None
+    ]
+    lookups = [
+        record
+        for record in own
+        if isinstance(record.event, Finished) and record.event.steps
+    ]
     return next(reversed(origins or lookups), None)
 
 

@@ -100,14 +100,14 @@ def verdicts(cluster: Cluster) -> list[Verdict]:
 
     Some run lookups, which change the cluster.
     """
-    found = []
+    all_verdicts = []
     with warnings.catch_warnings():
-        warnings.simplefilter("ignore", CrashWarning)  # the first verdict has them
+        warnings.simplefilter("ignore", CrashWarning)  # the first verdict lists them
         for oracle in _oracles(cluster):
-            with suppress(P2PError):  # a node has crashed under it
-                found.append(oracle(cluster))
-    found.insert(0, _no_crashes(cluster))
-    return [one for one in found if one.outcome != "inconclusive"]
+            with suppress(P2PError):  # a node crashed while the oracle ran
+                all_verdicts.append(oracle(cluster))
+    all_verdicts.insert(0, _no_crashes(cluster))
+    return [verdict for verdict in all_verdicts if verdict.outcome != "inconclusive"]
 
 
 def _no_crashes(cluster: Cluster) -> Verdict:

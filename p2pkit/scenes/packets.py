@@ -44,7 +44,10 @@ def costs_of(run: ClusterRun, messages: Iterable[Carried]) -> list[WireCost]:
         message = Carried("", "", head, size_bytes, is_stream)
         return wire_cost(message.padded, _framing(run, message))
 
-    return [cost_of(one.data[:32], one.size_bytes, one.is_stream) for one in messages]
+    return [
+        cost_of(message.data[:32], message.size_bytes, message.is_stream)
+        for message in messages
+    ]
 
 
 def packet_of(run: ClusterRun, message: Carried) -> dict[str, Any] | None:

@@ -77,7 +77,7 @@ class ScriptRunner:
             self._timer = self._resume_later(request, lambda: None)
             return
         many = request if isinstance(request, list) else [request]
-        futures = [self._begin(one) for one in many]
+        futures = [self._begin(call) for call in many]
 
         def results() -> Any:
             for call, future in zip(many, futures, strict=True):
@@ -86,7 +86,7 @@ class ScriptRunner:
                     node = self._stage[call.node]
                     reason = f"{node}.{verb} timed out after {CALL_TIMEOUT_S:g} s"
                     raise RequestTimeout(reason)
-            values = [one.result() for one in futures]
+            values = [future.result() for future in futures]
             return values if isinstance(request, list) else values[0]
 
         step = self._step
@@ -99,8 +99,8 @@ class ScriptRunner:
                 self._resume_later(0, results, step)
 
         self._timer = self._resume_later(CALL_TIMEOUT_S, results)
-        for one in futures:
-            one.add_done_callback(on_done)
+        for future in futures:
+            future.add_done_callback(on_done)
         if not futures:
             on_done()
 

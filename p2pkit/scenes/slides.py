@@ -49,15 +49,15 @@ def run_slides(
         reason = "the guide's script yields nothing: yield a Slide for each click"
         raise LocalProtocolError(reason)
     while not (slides and part == "picture"):
-        found: list[Slide] = []
+        yielded: list[Slide] = []
         with log:
-            execute(_until_slide(script, found))
-        if not found:
+            execute(_until_slide(script, yielded))
+        if not yielded:
             break
         if len(slides) == MAX_SLIDES:
             reason = f"the guide has more than {MAX_SLIDES} slides: let its script end"
             raise LocalProtocolError(reason)
-        [slide] = found
+        [slide] = yielded
         scene = draw_slide(run, guide.legend, slide, current_scene(run))
         slides.append(DrawnSlide(str(slide.text), scene, slide))
     if not slides:
@@ -73,17 +73,20 @@ def run_slides(
 
 def _check_edges(scenes: list[Scene], kinds: Sequence[str]) -> None:
     """Refuse a kind of edge that no scene has."""
-    found = sorted({edge[2] for scene in scenes for edge in scene.edges})
-    if not set(kinds) <= set(found):
+    available = sorted({edge[2] for scene in scenes for edge in scene.edges})
+    if not set(kinds) <= set(available):
         reason = (
             f"the guide cannot draw edges={kinds!r}: pass a list of the kinds that its "
-            f"nodes have, from {found}"
+            f"nodes have, from {available}"
         )
         raise LocalProtocolError(reason)
 
 
 def _until_slide(script: Script, found: list[Slide]) -> Script:
-    """Pass a script's requests on until it ends or yields a slide, added to `found`."""
+    """Forward a script's requests until it ends or yields a slide.
+
+    The slide is appended to `found`.
+    """
     try:
         request = next(script)
         while not isinstance(request, Slide):

@@ -48,9 +48,9 @@ def start_scene(
     plan = describe(kind).scene
     count = plan.nodes if nodes is None else nodes
     options = plan.options_for(count)
-    given = {"carrier": carrier, "seed": seed, "progress": "none", **options}
-    hosts = None if given["carrier"] == "virtual" else min(processes, count)
-    cluster = Cluster(kind, count, hosts, **given)
+    arguments = {"carrier": carrier, "seed": seed, "progress": "none", **options}
+    hosts = None if arguments["carrier"] == "virtual" else min(processes, count)
+    cluster = Cluster(kind, count, hosts, **arguments)
     with close_on_error(cluster):
         cluster.wait_ready()
         if count >= plan.min_nodes:

@@ -42,7 +42,7 @@ def mentions(event: Event, ids: Sequence[Any]) -> bool:
     """Return whether an event is about one of these broadcasts."""
     if (heard := receipt_of(event)) is not None and heard.what in ids:
         return True
-    return any(isinstance(one, bytes) and one in ids for one in astuple(event))
+    return any(isinstance(field, bytes) and field in ids for field in astuple(event))
 
 
 def _records_of(path: Any, hops: Sequence[Hop], trace: list[Record]) -> list[Record]:
@@ -52,13 +52,17 @@ def _records_of(path: Any, hops: Sequence[Hop], trace: list[Record]) -> list[Rec
         path = Record(last_s, hops[0].source, path)
     if isinstance(path, (bytes, str, int)):
         return _records_about(path, trace)
-    given = path if isinstance(path, (list, tuple)) else [path]
-    if not isinstance(given[0], Record):
+    records = path if isinstance(path, (list, tuple)) else [path]
+    if not isinstance(records[0], Record):
         return _records_between(trace, first_s, last_s)
-    for record in given:
+    for record in records:
         if (heard := receipt_of(record.event)) is not None:
             return _records_about(heard.what, trace)
-    return [x for one in given for x in (*broadcast_of(one, trace), one)]
+    return [
+        related
+        for record in records
+        for related in (*broadcast_of(record, trace), record)
+    ]
 
 
 def _records_about(item: Any, trace: list[Record]) -> list[Record]:
@@ -99,13 +103,13 @@ def changes_of(path: Any, hops: Sequence[Hop], trace: Iterable[Record]) -> list[
 def _records_between(
     records: Sequence[Record], first_s: float, last_s: float
 ) -> list[Record]:
-    """Return the records of a period, with the start of what spread during it."""
+    """Return a period's records, after earlier ones of the broadcasts active in it."""
     inside = [
         record for record in records if first_s <= record.at_s <= last_s + ROUNDING_S
     ]
-    spreading = [heard.what for one in inside if (heard := receipt_of(one.event))]
+    spreading = [heard.what for record in inside if (heard := receipt_of(record.event))]
     earlier = [record for record in records if record.at_s < first_s]
-    return [one for one in earlier if mentions(one.event, spreading)] + inside
+    return [record for record in earlier if mentions(record.event, spreading)] + inside
 
 
 def draw_steps(
@@ -126,11 +130,13 @@ def draw_steps(
         return []
     times_s = _times_of_steps(hops, changes)
     numbered = _numbered(changes, times_s)
-    looks = [(step, one) for step, one in numbered if isinstance(one.what, bytes)]
+    looks = [
+        (step, change) for step, change in numbered if isinstance(change.what, bytes)
+    ]
     events = [
-        (step, Record(one.at_s, one.node, one.what))
-        for step, one in numbered
-        if not isinstance(one.what, bytes)
+        (step, Record(change.at_s, change.node, change.what))
+        for step, change in numbered
+        if not isinstance(change.what, bytes)
     ]
     scene = Scene()
     frames = list[Frame]()
@@ -147,7 +153,9 @@ def draw_steps(
             upcoming = [record for number, record in events if number > step]
             tracker.set_records(_records_at(step, events, times_s), upcoming)
         else:
-            tracker.set_records([one for one in run_records if one.at_s <= at_s])
+            tracker.set_records(
+                [record for record in run_records if record.at_s <= at_s]
+            )
         frame = Frame(number=step, at_s=at_s, **tracker.changes(members, scene, at_s))
         scene.apply(frame)
         frames.append(frame if frames else replace(frame, legend=scene.legend))
@@ -166,7 +174,7 @@ def _numbered(
     changes: Sequence[Change], times_s: Sequence[float]
 ) -> list[tuple[int, Change]]:
     """Return the changes in order, each with the first step that shows it."""
-    in_order = sorted(changes, key=lambda one: one.at_s)
+    in_order = sorted(changes, key=lambda change: change.at_s)
     last = len(times_s) - 1
     # A node's changes keep their order, even if a message has overtaken another.
     next_steps: dict[str, int] = {}
@@ -182,7 +190,7 @@ def _numbered(
         step = by_time if change.step is None else change.step
         step = last_steps[change.node] = max(step, last_steps.get(change.node, 0))
         numbered.append((step, change))
-    return sorted(numbered, key=lambda one: one[0])
+    return sorted(numbered, key=lambda pair: pair[0])
 
 
 def _spaced_steps(count: int, most: int) -> list[int]:
@@ -202,8 +210,13 @@ def _records_at(
     ended_s = max(now_s + ROUNDING_S, next_s - ROUNDING_S) if step else now_s
     for number, record in events:
         if number > step and isinstance(lookup := record.event, Finished):
-            asked = [one for one in lookup.steps if one.asked_s <= now_s + ROUNDING_S]
-            steps = tuple(x if x.ended_s <= ended_s else _pending(x) for x in asked)
+            asked = [
+                query for query in lookup.steps if query.asked_s <= now_s + ROUNDING_S
+            ]
+            steps = tuple(
+                query if query.ended_s <= ended_s else _pending(query)
+                for query in asked
+            )
             if steps:
                 records.append(Record(now_s, record.node, replace(lookup, steps=steps)))
     return records

@@ -118,9 +118,9 @@ class StoryBuilder:
         self._grow_tree()
         reached = {message.target for message in story.messages if message.is_first}
         self._reached = reached | {story.origin}
-        for message, told in self.told.items():
-            told.role = self._role_of(message, told)
-            told.part = self._part_of(message, told)
+        for message, story_message in self.told.items():
+            story_message.role = self._role_of(message, story_message)
+            story_message.part = self._part_of(message, story_message)
         if not self._operation.error:
             self._trace_result()
         story.others += len(reached - self._operation.alive)  # they have joined since
@@ -151,10 +151,11 @@ class StoryBuilder:
         return sorted(arrived, key=lambda sent: (sent.arrived_s, sent not in firsts))
 
     def _mark_forward(self) -> None:
-        """Count each message's hops, and find out whether it goes back.
+        """Count each message's hops, and decide whether it travels forward or back.
 
-        It does if it is a reply, or goes to a node on its chain of causes or to the one
-        that first reached its sender, unless an earlier message went out that way.
+        A reply always travels back. So does a message to a node on its chain of causes,
+        or to the node that first reached its sender, unless an earlier message has
+        traveled forward over the same link.
         """
         reached_from = {self.story.origin: ""}
         for message in self._by_arrival():
@@ -162,17 +163,17 @@ class StoryBuilder:
         bits: dict[str, int] = {}
         chains: dict[LoggedMessage | None, int] = {}  # their nodes, as bits
         outward = set[tuple[str, str]]()
-        for message, told in self.told.items():
+        for message, story_message in self.told.items():
             link = message.source, message.target
             source, target = (bits.setdefault(name, 1 << len(bits)) for name in link)
             before = chains.get(self._members.parents[message], 0) | source
             chains[message] = before | target
-            told.hop = chains[message].bit_count() - 1
+            story_message.hop = chains[message].bit_count() - 1
             is_known = before & target or reached_from.get(link[0]) == link[1]
-            told.is_forward = not message.sent.is_reply and (
+            story_message.is_forward = not message.sent.is_reply and (
                 link in outward or not is_known
             )
-            if told.is_forward:
+            if story_message.is_forward:
                 outward.add(link)
             else:
                 self._returns.add(message)
@@ -181,37 +182,43 @@ class StoryBuilder:
             self._keep_route(kinds)
 
     def _keep_route(self, kinds: set[str]) -> None:
-        """Make the route of the classes that the protocol names, and the way there."""
+        """Limit the route to messages of `kinds`, and those that led to the first."""
         stem = set[int]()
         first = next(sent for sent in self.told if sent.sent.kind in kinds)
         earlier = self._members.parents[first]
         while earlier and first.source != self.story.origin:
             stem.add(self.told[earlier].number)
             earlier = self._members.parents[earlier]
-        for told in self.story.messages:
-            is_stem = told.is_forward and told.number in stem
-            told.is_forward = told.kind in kinds or is_stem
+        for message in self.story.messages:
+            is_stem = message.is_forward and message.number in stem
+            message.is_forward = message.kind in kinds or is_stem
 
     def _grow_tree(self) -> None:
-        """Give each message the forward one that led to it."""
+        """Set each message's parent to the forward message that led to it."""
         arrived = (self.told[message] for message in self._by_arrival())
-        mark_firsts((told for told in arrived if told.is_forward), self.story.origin)
+        mark_firsts(
+            (arrival for arrival in arrived if arrival.is_forward), self.story.origin
+        )
         messages = self.story.messages
         first_at: dict[str, StoryMessage] = {}
-        for message, told in self.told.items():
+        for message, story_message in self.told.items():
             if cause := self._cause_of(message):
-                told.parent = cause.number if cause.is_forward else cause.parent
-            if self.is_copy(told):
+                story_message.parent = (
+                    cause.number if cause.is_forward else cause.parent
+                )
+            if self.is_copy(story_message):
                 # A copy is one hop beyond its sender's, even to an earlier node.
-                parent = messages[told.parent - 1] if told.parent else None
-                if parent is None or parent.target != told.source:
-                    parent = first_at.get(told.source)
-                told.parent = parent.number if parent else 0
-                told.hop = parent.hop + 1 if parent else 1
-            elif self._broadcasts.kinds and cause and not told.is_forward:
-                told.hop = cause.hop
-            if told.is_first:
-                first_at[told.target] = told
+                parent = (
+                    messages[story_message.parent - 1] if story_message.parent else None
+                )
+                if parent is None or parent.target != story_message.source:
+                    parent = first_at.get(story_message.source)
+                story_message.parent = parent.number if parent else 0
+                story_message.hop = parent.hop + 1 if parent else 1
+            elif self._broadcasts.kinds and cause and not story_message.is_forward:
+                story_message.hop = cause.hop
+            if story_message.is_first:
+                first_at[story_message.target] = story_message
 
     # Roles.
 
@@ -229,7 +236,7 @@ class StoryBuilder:
         return "other" if is_repeat and message.receipts else "useful"
 
     def _is_wasted(self, message: LoggedMessage, told: StoryMessage) -> bool:
-        """Return whether it is a copy seen before, an unneeded request or its reply."""
+        """Return whether a message is a duplicate, an unneeded request or its reply."""
         if self.is_copy(told):
             informed = self._broadcasts.informed.get(told.target)
             was_informed = informed and informed.at_s <= message.arrived_s < inf
@@ -285,14 +292,14 @@ class StoryBuilder:
         if self._own_ends:
             last = self._members.causes[cause_of(self._own_ends[-1])]
         results = [self._first_sent(message) for message in self._results(last)]
-        self.story.finders = list(dict.fromkeys(told.source for told in results))
+        self.story.finders = list(dict.fromkeys(message.source for message in results))
         if last and last.sent.is_useful is None and not self.told[last].is_forward:
             results.append(self.told[last])
         if results:
-            told = results[0]
-            while told.parent:
-                told = self.story.messages[told.parent - 1]
-                told.leads = True
+            ancestor = results[0]
+            while ancestor.parent:
+                ancestor = self.story.messages[ancestor.parent - 1]
+                ancestor.leads = True
 
     def _results(self, last: LoggedMessage | None) -> Iterator[LoggedMessage]:
         """Yield the messages that brought the result to the caller, earliest first."""
@@ -326,11 +333,13 @@ class StoryBuilder:
         parts = Counter[str]()
         packets = 0
         costs = costs_of(self._run, (message.carried() for message in self.told))
-        for (message, told), cost in zip(self.told.items(), costs, strict=True):
+        for (message, story_message), cost in zip(
+            self.told.items(), costs, strict=True
+        ):
             if copies := copies_on_wire(self._run, message):
                 framing_bytes = cost.layers.get(FRAMING, 0)
                 packets += copies * cost.packets
-                parts[told.part] += cost.layers[PAYLOAD]
+                parts[story_message.part] += cost.layers[PAYLOAD]
                 parts[WASTE] += (copies - 1) * cost.layers[PAYLOAD]
                 parts[OVERHEAD] += copies * framing_bytes
                 parts[HEADERS] += copies * (cost.header_bytes - framing_bytes)

@@ -61,8 +61,8 @@ def result_text(value: Any, name_of: Callable[[Address], str], id_bits: int) -> 
 
 
 def error_text(error: str, name_of: Callable[[Address], str]) -> str:
-    """Return an error message with names for addresses, as the picture has them."""
-    return _ADDRESS.sub(lambda found: name_of((found[1], int(found[2]))), error)
+    """Replace the addresses in an error message with the names in the picture."""
+    return _ADDRESS.sub(lambda match: name_of((match[1], int(match[2]))), error)
 
 
 def duration_text(span_s: float) -> str:

@@ -44,7 +44,7 @@ class ByteSlices:
     def of(cls, pieces: Iterable[bytes]) -> ByteSlices:
         """Concatenate separate byte strings into slices of one array."""
         kept = list(pieces)
-        length = ints([len(one) for one in kept])
+        length = ints([len(piece) for piece in kept])
         data = np.frombuffer(b"".join((bytes(WORD), *kept)), np.uint8)
         return cls(data, WORD + np.cumsum(length) - length, length)
 
@@ -68,38 +68,38 @@ class ByteSlices:
         inside = (at >= 0) & (at < self.length)
         if inside.all():
             return self.data.take(self.start + at)
-        found: Bytes = np.zeros(len(self), np.uint8)
+        octets: Bytes = np.zeros(len(self), np.uint8)
         where = np.flatnonzero(inside)
-        found[where] = self.data.take(self.start[where] + _select(at, where))
-        return found
+        octets[where] = self.data.take(self.start[where] + _select(at, where))
+        return octets
 
     def uint_be(self, at: int | Ints, size: int) -> Ints:
         """Read a big-endian integer of `size` bytes, at most 7, from each slice."""
         inside = (at >= 0) & (at + size <= self.length)
-        found = np.zeros(len(self), np.int64)
+        numbers = np.zeros(len(self), np.int64)
         where = np.flatnonzero(inside)
         words = self._words(self.start[where] + _select(at, where) + size).byteswap()
-        found[where] = (words & np.uint64((1 << 8 * size) - 1)).view(np.int64)
-        return found
+        numbers[where] = (words & np.uint64((1 << 8 * size) - 1)).view(np.int64)
+        return numbers
 
     def uint_le(self, at: int | Ints, size: int) -> Ints:
         """Read a little-endian integer of `size` bytes, at most 7, from each slice."""
         inside = (at >= 0) & (at + size <= self.length)
-        found = np.zeros(len(self), np.int64)
+        numbers = np.zeros(len(self), np.int64)
         where = np.flatnonzero(inside)
         words = self._words(self.start[where] + _select(at, where) + size)
-        found[where] = (words >> np.uint64(8 * (WORD - size))).view(np.int64)
-        return found
+        numbers[where] = (words >> np.uint64(8 * (WORD - size))).view(np.int64)
+        return numbers
 
     def has(self, at: int | Ints, literal: bytes) -> Mask:
-        found = np.asarray((at >= 0) & (at + len(literal) <= self.length))
+        matches = np.asarray((at >= 0) & (at + len(literal) <= self.length))
         for first in range(0, len(literal), WORD):
             part = literal[first : first + WORD]
-            where = np.flatnonzero(found)
+            where = np.flatnonzero(matches)
             ends = self.start[where] + _select(at, where) + first + len(part)
             words = self._words(ends) >> np.uint64(8 * (WORD - len(part)))
-            found[where] = words == np.uint64(int.from_bytes(part, "little"))
-        return found
+            matches[where] = words == np.uint64(int.from_bytes(part, "little"))
+        return matches
 
     def starts_with(self, literal: bytes) -> Mask:
         return self.has(0, literal)

@@ -179,9 +179,9 @@ class FlowTable:
     def _new_flow(self, protocol: int, source: Address, target: Address) -> Flow:
         ends = source, target
         if protocol == UDP:
-            names = [self._nodes.get(one, "") for one in ends]
+            names = [self._nodes.get(end, "") for end in ends]
         else:
-            names = [self._streams.of(one) for one in ends]
+            names = [self._streams.of(end) for end in ends]
         if not any(names):
             return Flow()
         labels = [
@@ -191,25 +191,25 @@ class FlowTable:
         return Flow(pcapng.comment(" > ".join(labels)), names[0], names[1], stream)
 
     def _stream(self, source: Address, target: Address) -> StreamBytes:
-        found = self._directions[source, target] = StreamBytes()
-        found.reverse = self._directions.get((target, source))
-        if found.reverse is not None:
-            found.reverse.reverse = found
-        return found
+        stream = self._directions[source, target] = StreamBytes()
+        stream.reverse = self._directions.get((target, source))
+        if stream.reverse is not None:
+            stream.reverse.reverse = stream
+        return stream
 
     def _flush_counts(self) -> None:
-        found = self._census
+        census = self._census
         for flow in (*self._flows.values(), self._others):
-            found.packets += flow.packets
+            census.packets += flow.packets
             if not (flow.source or flow.target):
-                found.others += flow.packets
+                census.others += flow.packets
             elif flow.stream is None:
-                _add(found.sent, flow.source, flow.packets)
-                _add(found.received, flow.target, flow.packets)
+                _add(census.sent, flow.source, flow.packets)
+                _add(census.received, flow.target, flow.packets)
             else:
-                _add(found.stream_sent, flow.source, flow.stream.bytes)
+                _add(census.stream_sent, flow.source, flow.stream.bytes)
                 taken = flow.stream.bytes - flow.stream.refused
-                _add(found.stream_received, flow.target, taken)
+                _add(census.stream_received, flow.target, taken)
         self._flows.clear()
         self._directions.clear()
         self._others = Flow()

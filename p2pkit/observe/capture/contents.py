@@ -62,16 +62,16 @@ def read_contents(path: Path, max_rings: int = 0) -> tuple[Bytes, str]:
         is_packed = file.read(len(GZIP)) == GZIP
         file.seek(0)
         if is_packed:
-            found = _decompress(file, path.name, before.st_size)
+            contents = _decompress(file, path.name, before.st_size)
         else:
-            found = _copy(file, before.st_size), ""
+            contents = _copy(file, before.st_size), ""
         after = os.fstat(file.fileno())
     has_grown = after.st_size > before.st_size  # as a running capture does
     is_same = (after.st_size, after.st_mtime_ns) == (before.st_size, before.st_mtime_ns)
     if not (is_same or has_grown):
         reason = f"{path.name} was rewritten while it was being read: open it again"
         raise CaptureError(reason)
-    return found
+    return contents
 
 
 def _copy(file: BufferedReader, size: int) -> Bytes:
@@ -104,13 +104,13 @@ def _latest_rings(file: IO[bytes], max_rings: int) -> bytes:
     """Return the headers and last ring blocks of a running capture; else nothing."""
     headers: list[tuple[int, int]] = []
     rings: list[tuple[int, int]] = []
-    at = 0
-    while len(head := _read_at(file, at, _BLOCK_HEAD.size)) == _BLOCK_HEAD.size:
+    offset = 0
+    while len(head := _read_at(file, offset, _BLOCK_HEAD.size)) == _BLOCK_HEAD.size:
         kind, length = _BLOCK_HEAD.unpack(head)
         if kind not in (SECTION, INTERFACE, NAMES, RING_BLOCK) or length < len(head):
             return b""
-        (rings if kind == RING_BLOCK else headers).append((at, length))
-        at += length
+        (rings if kind == RING_BLOCK else headers).append((offset, length))
+        offset += length
     return b"".join(_read_at(file, *block) for block in headers + rings[-max_rings:])
 
 

@@ -59,8 +59,8 @@ class DumpcapRecording:
         if sys.platform != "linux":  # only its loopback has Ethernet headers
             reason = 'dumpcap is used only on Linux: pass source="tap"'
             raise CaptureError(reason)
-        found = shutil.which("dumpcap")
-        if found is None:
+        executable = shutil.which("dumpcap")
+        if executable is None:
             reason = "dumpcap is not installed: install the package wireshark-common"
             raise CaptureError(reason)
         with os_errors_as(CaptureError, "dumpcap refused"):
@@ -72,7 +72,7 @@ class DumpcapRecording:
         self._began_ns = self._ended_ns = 0
         self._process = subprocess.Popen(
             [
-                found,
+                executable,
                 "-q",
                 "-i",
                 "lo",
@@ -107,9 +107,9 @@ class DumpcapRecording:
             trouble = self._why_incomplete()
         census, error = append_packets(self._path, self._packets(), names)
         self.close()
-        seen = census.packets + dropped
+        total = census.packets + dropped
         trouble = error or trouble
-        return Report(seen, dropped, census=census, trouble=trouble)
+        return Report(total, dropped, census=census, trouble=trouble)
 
     def close(self) -> None:
         """Kill dumpcap, and remove its temporary file."""
@@ -140,8 +140,8 @@ class DumpcapRecording:
             more = os.read(stderr_fd, 4096) if ready else b""
             if not more:
                 text = output.decode(errors="replace")
-                found = re.search(r"(?m)^dumpcap: (.*)", text)
-                reason = f"dumpcap refused: {found[1] if found else 'it did not begin'}"
+                match = re.search(r"(?m)^dumpcap: (.*)", text)
+                reason = f"dumpcap refused: {match[1] if match else 'it did not begin'}"
                 raise CaptureError(reason)
             output += more
 

@@ -114,13 +114,13 @@ def field_spans(message: Any, payload: bytes) -> dict[str, Span]:
 
 def _msgpack_spans(payload: bytes) -> dict[str, Span]:
     spans = {}
-    at = 0
+    end = 0
     for name, raw in msgspec.msgpack.decode(
         payload, type=dict[str, msgspec.Raw]
     ).items():
         entry = msgspec.msgpack.encode(name) + bytes(raw)
-        at = payload.index(entry, at) + len(entry)
-        spans[name] = at - len(raw), len(raw)
+        end = payload.index(entry, end) + len(entry)
+        spans[name] = end - len(raw), len(raw)
     return spans
 
 

@@ -119,10 +119,10 @@ def read_records(path: str | os.PathLike[str], max_rings: int = 0) -> Records:
     signature = data[:SIGNATURE_BYTES].tobytes()
     _require_capture(signature, path.name)
     if signature == SIGNATURE:
-        found = read_pcapng(data, path.name)
+        records = read_pcapng(data, path.name)
     else:
-        found = read_pcap(data, path.name)
-    return read_only(replace(found, damage=damage) if damage else found)
+        records = read_pcap(data, path.name)
+    return read_only(replace(records, damage=damage) if damage else records)
 
 
 SIGNATURE_BYTES = 4
@@ -168,14 +168,14 @@ def read_pcap(data: Bytes, name: str) -> Records:
         reason = f"{name} ends within its first {HEADER_BYTES} bytes"
         raise CaptureError(reason)
     (link,) = struct.unpack_from(order + "I", data.data, 20)
-    at, damage = _record_offsets(data, order, name)
-    fields = data[at[:, None] + np.arange(RECORD_BYTES)].view(order + "u4")
+    offsets, damage = _record_offsets(data, order, name)
+    fields = data[offsets[:, None] + np.arange(RECORD_BYTES)].view(order + "u4")
     seconds, parts, stored, wire = fields.astype(np.int64).T
     at_ns = seconds * 1_000_000_000 + parts * unit_ns
-    links = np.full(len(at), link & LINK_BITS, np.int64)
+    links = np.full(len(offsets), link & LINK_BITS, np.int64)
     return Records(
         data,
-        at + RECORD_BYTES,
+        offsets + RECORD_BYTES,
         stored,
         np.maximum(wire, stored),
         at_ns,
@@ -187,26 +187,26 @@ def read_pcap(data: Bytes, name: str) -> Records:
 def _record_offsets(data: Bytes, order: str, name: str) -> tuple[Ints, str]:
     """Return each record's offset, and an error message if parsing stopped early."""
     length_at = struct.Struct(order + "I").unpack_from
-    found: list[int] = []
+    offsets: list[int] = []
     view = data.data
-    at = HEADER_BYTES
+    offset = HEADER_BYTES
     size = len(data)
-    while at + RECORD_BYTES <= size:
-        (length,) = length_at(view, at + 8)
+    while offset + RECORD_BYTES <= size:
+        (length,) = length_at(view, offset + 8)
         if length > MAX_PACKET_BYTES:
-            return ints(found), (
-                f"{name} is damaged at byte {at:,}: a packet of {length:,} bytes "
-                f"cannot be; the {len(found):,} packets before it are kept"
+            return ints(offsets), (
+                f"{name} is damaged at byte {offset:,}: a packet of {length:,} bytes "
+                f"cannot be; the {len(offsets):,} packets before it are kept"
             )
-        if at + RECORD_BYTES + length > size:
+        if offset + RECORD_BYTES + length > size:
             break
-        found.append(at)
-        at += RECORD_BYTES + length
-    if at == size:
-        return ints(found), ""
-    return ints(found), (
-        f"{name} ends in the middle of packet {len(found) + 1:,}: the {len(found):,} "
-        "before it are kept"
+        offsets.append(offset)
+        offset += RECORD_BYTES + length
+    if offset == size:
+        return ints(offsets), ""
+    return ints(offsets), (
+        f"{name} ends in the middle of packet {len(offsets) + 1:,}: "
+        f"the {len(offsets):,} before it are kept"
     )
 
 
@@ -324,16 +324,22 @@ class BlockParser:
         self.names: dict[str, str] = {}
         self.damage = ""
         # Runs of Enhanced Packet Blocks, each with its section, by byte order.
-        self.packets: dict[str, list[tuple[Ints, int]]] = {row: [] for row in self.rows}
+        self.packets: dict[str, list[tuple[Ints, int]]] = {
+            order: [] for order in self.rows
+        }
         # Other packets: their fields and section
         self.other_packets: list[tuple[int, ...]] = []
         self.rings: list[tuple[int, int, int]] = []  # offset, length, section
 
     def run(self) -> None:
         """Parse all blocks."""
-        at = 0
-        while at < len(self.data) and not self.damage and (step := self._section(at)):
-            at = self._blocks(at + step)
+        offset = 0
+        while (
+            offset < len(self.data)
+            and not self.damage
+            and (step := self._section(offset))
+        ):
+            offset = self._blocks(offset + step)
             self.sections.append((self.first_interface, len(self.interfaces)))
 
     def _section(self, at: int) -> int:
@@ -390,21 +396,21 @@ class BlockParser:
 
     def parts(self) -> list[PacketColumns]:
         """Return all packets, grouped by how they were parsed."""
-        found = [
+        groups = [
             _read_enhanced(self, order, rows)
             for order, rows in self.packets.items()
             if rows
         ]
-        for at, length, section in self.rings:
-            for packet in ring_packets(self.data, at, length):
+        for offset, length, section in self.rings:
+            for packet in ring_packets(self.data, offset, length):
                 self.other_packets.append((*packet, 0, section))
         if self.other_packets:
             start, stored, wire, units, interface, section = ints(self.other_packets).T
             interface = self.global_ids(interface, section)
             at_ns = _timestamps_ns(self, interface, units)
             at_ns[units == NO_TIME] = NO_TIME
-            found.append(PacketColumns(start, stored, wire, at_ns, interface))
-        return found
+            groups.append(PacketColumns(start, stored, wire, at_ns, interface))
+        return groups
 
     def global_ids(self, interface: Ints, section: Ints) -> Ints:
         """Convert per-section interface ids to file-wide ones; -1 if invalid."""
@@ -447,20 +453,20 @@ class BlockRuns:
 
     def _scan(self, first: int) -> None:
         self._first, self._last = first, min(first + STRIDE_WORDS, len(self.words))
-        found = np.flatnonzero(self.words[first : self._last] == PACKET) + first
-        found = found[found + 1 < len(self.words)]
-        length = self.words[found + 1].astype(np.int64)
-        ends = found + length // 4
+        begins = np.flatnonzero(self.words[first : self._last] == PACKET) + first
+        begins = begins[begins + 1 < len(self.words)]
+        length = self.words[begins + 1].astype(np.int64)
+        ends = begins + length // 4
         fits = (length % 4 == 0) & (length >= MIN_BLOCK_BYTES)
         fits &= ends <= len(self.words)
-        found = found[fits]
+        begins = begins[fits]
         length = length[fits]
         ends = ends[fits]
         same = self.words[ends - 1] == length
-        found = found[same]
+        begins = begins[same]
         ends = ends[same]
-        leads_on = np.append(ends[:-1] == found[1:], False)
-        self._begins = found
+        leads_on = np.append(ends[:-1] == begins[1:], False)
+        self._begins = begins
         self._breaks = np.flatnonzero(~leads_on)
 
 
@@ -471,27 +477,31 @@ def _read_enhanced(
     walk: BlockParser, order: str, rows: list[tuple[Ints, int]]
 ) -> PacketColumns:
     """Parse all Enhanced Packet Blocks at once; blocks are 4-byte aligned."""
-    at = np.concatenate([row for row, _ in rows])
-    section = np.repeat([one for _, one in rows], [len(row) for row, _ in rows])
+    offsets = np.concatenate([row for row, _ in rows])
+    section = np.repeat([number for _, number in rows], [len(row) for row, _ in rows])
     count = (len(walk.data) - HEAD_BYTES) // 4 + 1
     heads = np.ndarray((count,), f"V{HEAD_BYTES}", walk.data, strides=(4,))
-    found = PacketColumns(at + HEAD_BYTES, *(np.empty_like(at) for _ in range(4)))
-    for some in chunks(len(at)):
-        words = heads[at[some] // 4].view(order + "u4").reshape(-1, HEAD_BYTES // 4)
+    columns = PacketColumns(
+        offsets + HEAD_BYTES, *(np.empty_like(offsets) for _ in range(4))
+    )
+    for some in chunks(len(offsets)):
+        words = (
+            heads[offsets[some] // 4].view(order + "u4").reshape(-1, HEAD_BYTES // 4)
+        )
         fields = words.T[1:].astype(np.int64, order="C")
         length, interface, high, low, stored, wire = fields
         interface = walk.global_ids(interface, section[some])
-        found.stored[some] = np.where(stored > length - MIN_BLOCK_BYTES, -1, stored)
-        found.wire[some] = wire
-        found.interface[some] = interface
-        found.at_ns[some] = _timestamps_ns(walk, interface, (high << 32) | low)
-    return found
+        columns.stored[some] = np.where(stored > length - MIN_BLOCK_BYTES, -1, stored)
+        columns.wire[some] = wire
+        columns.interface[some] = interface
+        columns.at_ns[some] = _timestamps_ns(walk, interface, (high << 32) | low)
+    return columns
 
 
 def _timestamps_ns(walk: BlockParser, interface: Ints, units: Ints) -> Ints:
     """Convert timestamps from each interface's units to nanoseconds."""
-    clocks = ints([one.resolution for one in walk.interfaces] or [0])
-    offsets = ints([one.offset_s for one in walk.interfaces] or [0])
+    clocks = ints([block.resolution for block in walk.interfaces] or [0])
+    offsets = ints([block.offset_s for block in walk.interfaces] or [0])
     at_ns = offsets[interface] * 1_000_000_000
     mine = clocks[interface]
     for clock in np.flatnonzero(np.bincount(mine)).tolist():

@@ -87,7 +87,9 @@ class Headers:
 
 SLICE_FIELDS = ("network", "payload")
 OTHER_FIELDS = ("records", "wholes", *SLICE_FIELDS)
-ARRAY_FIELDS = [one.name for one in fields(Headers) if one.name not in OTHER_FIELDS]
+ARRAY_FIELDS = [
+    field.name for field in fields(Headers) if field.name not in OTHER_FIELDS
+]
 
 
 def read_headers(records: Records) -> Headers:
@@ -168,16 +170,16 @@ def _read(records: Records) -> Headers:
 
 def _is_first_fragment(network: ByteSlices, size: Ints, carried: Ints) -> Mask:
     """Return a mask of the packets that are a first fragment of TCP or UDP."""
-    found = carried == FRAGMENT
-    if len(some := np.flatnonzero(found)):
+    is_first = carried == FRAGMENT
+    if len(some := np.flatnonzero(is_first)):
         header = network[some]
         end = size[some]
         is_4 = header.byte(0) >> 4 == 4
         place_4 = (header.uint_be(6, 2) & 0x1FFF) * 8
         place = np.where(is_4, place_4, header.uint_be(end - 6, 2))
         inside = np.where(is_4, header.byte(9), header.byte(end - 8))
-        found[some] = (place < 8) & np.isin(inside, (TCP, UDP))
-    return np.asarray(found)
+        is_first[some] = (place < 8) & np.isin(inside, (TCP, UDP))
+    return np.asarray(is_first)
 
 
 # --- networks ------------------------------------------------------------------------
@@ -287,9 +289,9 @@ def read_endpoints(headers: Headers) -> Endpoints:
         _endpoint_keys(headers, hosts, 12, 8, headers.source_port),
         _endpoint_keys(headers, hosts, 16, 24, headers.destination_port),
     ]
-    codes, found = load("pandas", "view").factorize(np.concatenate(numbers))
+    codes, unique_keys = load("pandas", "view").factorize(np.concatenate(numbers))
     wide = list(hosts)
-    ends = [_decode_endpoint(number, wide) for number in found.tolist()]
+    ends = [_decode_endpoint(number, wide) for number in unique_keys.tolist()]
     addresses = [address for address, _ in ends]
     texts = [text for _, text in ends]
     codes = codes.astype(np.int64)
@@ -311,8 +313,8 @@ def _endpoint_keys(
     wide = np.flatnonzero(is_ip & headers.is_ipv6)
     network = headers.network[wide]
     rows = network.data[network.start[:, None] + at_6 + np.arange(16)]
-    found, places = np.unique(rows, axis=0, return_inverse=True)
-    known = ints([hosts.setdefault(row.tobytes(), len(hosts)) for row in found])
+    unique_rows, places = np.unique(rows, axis=0, return_inverse=True)
+    known = ints([hosts.setdefault(row.tobytes(), len(hosts)) for row in unique_rows])
     host = known[places.ravel()] << 16
     portless = np.where(has_port[wide], 0, NO_PORT)
     numbers[wide] = IPV6_FLAG + host + ports[wide] + portless
@@ -441,12 +443,12 @@ class _FragmentBuffer:
             reached += len(data)
         packets, datas, protocols = zip(*(part for _, part in places), strict=True)
         carried, transport = _find_transport(protocols[0], b"".join(datas))
-        found = ReassembledPacket(packets, last, carried, transport)
-        min_bytes = HEADER_BYTES.get(found.carried, 0)
-        if reached != self.whole_bytes or len(found.transport) < min_bytes:
+        datagram = ReassembledPacket(packets, last, carried, transport)
+        min_bytes = HEADER_BYTES.get(datagram.carried, 0)
+        if reached != self.whole_bytes or len(datagram.transport) < min_bytes:
             return None
-        fits = min_bytes <= found.header_bytes <= len(found.transport)
-        return found if fits else None
+        fits = min_bytes <= datagram.header_bytes <= len(datagram.transport)
+        return datagram if fits else None
 
 
 def reassemble(
@@ -457,26 +459,26 @@ def reassemble(
     `packets`: the indices of the fragments. `headers`, `payload`: their network headers
     and captured payloads. `sizes`: their payload lengths on the wire.
     """
-    found: list[ReassembledPacket] = []
+    datagrams: list[ReassembledPacket] = []
     waiting: dict[Key, _FragmentBuffer] = {}
     columns = zip(packets.tolist(), sizes.tolist(), strict=True)
     for index, (packet, size) in enumerate(columns):
-        one = _fragment_of(headers.piece(index))
+        fragment = _fragment_of(headers.piece(index))
         data = payload.piece(index)
         if len(data) < size:  # truncated by the capture
             continue
-        parts = waiting.get(one.key)
-        if parts is None or parts.conflicts(one.start, data):
-            waiting.pop(one.key, None)  # reinsert it as the newest
-            parts = waiting[one.key] = _FragmentBuffer()
-        parts.add(packet, one, data)
+        parts = waiting.get(fragment.key)
+        if parts is None or parts.conflicts(fragment.start, data):
+            waiting.pop(fragment.key, None)  # reinsert it as the newest
+            parts = waiting[fragment.key] = _FragmentBuffer()
+        parts.add(packet, fragment, data)
         if parts.received_bytes >= min(parts.whole_bytes, MAX_DATAGRAM_BYTES):
-            del waiting[one.key]
+            del waiting[fragment.key]
             if (whole := parts.joined(packet)) is not None:
-                found.append(whole)
+                datagrams.append(whole)
         elif len(waiting) > MAX_INCOMPLETE:
             del waiting[next(iter(waiting))]
-    return found
+    return datagrams
 
 
 def _fragment_of(header: bytes) -> Fragment:

@@ -99,8 +99,14 @@ class Ledger:
     def types_to_pandas(self) -> pd.DataFrame:
         """Return a table of node counts and packet counts per message type."""
         rows = [
-            (kind, sent.messages, sent.payload_bytes, seen.messages, seen.payload_bytes)
-            for kind, (sent, seen) in self.by_type.items()
+            (
+                kind,
+                sent.messages,
+                sent.payload_bytes,
+                captured.messages,
+                captured.payload_bytes,
+            )
+            for kind, (sent, captured) in self.by_type.items()
         ]
         columns = ["type", "said", "said_bytes", "seen", "seen_bytes"]
         frame: pd.DataFrame = load("pandas", "view").DataFrame(rows, columns=columns)
@@ -179,9 +185,11 @@ class _LedgerBuilder:
         self.reading = messages.reading
         self.note = note
         self.columns = columns = self.reading.headers
-        self.is_udp, self.is_tcp = (columns.carried == one for one in (h.UDP, h.TCP))
+        self.is_udp, self.is_tcp = (
+            columns.carried == protocol for protocol in (h.UDP, h.TCP)
+        )
         self.is_fragment = np.zeros(len(columns), np.bool_)
-        self.reassembled = [one for one in columns.wholes if one.header_bytes]
+        self.reassembled = [whole for whole in columns.wholes if whole.header_bytes]
         for whole in self.reassembled:
             self.is_fragment[list(whole.packets)] = True
         self.has_data = self.is_udp | (self.is_tcp & (columns.payload_bytes > 0))
@@ -191,24 +199,24 @@ class _LedgerBuilder:
         self.is_counted = counted is not None
         dropped = {} if counted is None else counted.dropped
         self.lost = {why: n for why, n in dropped.items() if why not in RECEIVER_DROPS}
-        seen = self._tally_captured()
-        counted_sent = seen if counted is None else counted.sent
+        captured = self._tally_captured()
+        counted_sent = captured if counted is None else counted.sent
         self.by_type = {
-            kind: (counted_sent.get(kind, Tally()), seen.get(kind, Tally()))
-            for kind in dict.fromkeys([*counted_sent, *seen])
+            kind: (counted_sent.get(kind, Tally()), captured.get(kind, Tally()))
+            for kind in dict.fromkeys([*counted_sent, *captured])
         }
 
     def _tally_captured(self) -> dict[str, Tally]:
         """Tally the nodes' messages by type, as found in the packets."""
         messages = self.messages
-        found = {}
+        tallies = {}
         from_nodes = self.is_node[messages.source]
         for code, kind in enumerate(messages.types.names):
             mine = from_nodes & (messages.types.codes == code)
             if mine.any():
                 payload = messages.payload_bytes[mine]
-                found[kind] = Tally(len(payload), int(payload.sum()))
-        return found
+                tallies[kind] = Tally(len(payload), int(payload.sum()))
+        return tallies
 
     def caveats(self) -> str:
         """Return why the byte totals may not match; empty if they should."""
@@ -220,10 +228,10 @@ class _LedgerBuilder:
         """Return one ledger line per message type, most payload bytes first."""
         why = "" if self.is_counted else "as packets show it, for nobody counted"
         tallies = [(kind, sent) for kind, (sent, _) in self.by_type.items()]
-        tallies.sort(key=lambda one: -one[1].payload_bytes)
+        tallies.sort(key=lambda pair: -pair[1].payload_bytes)
         return [
-            Line(MESSAGES, kind, one.messages, one.payload_bytes, why)
-            for kind, one in tallies
+            Line(MESSAGES, kind, tally.messages, tally.payload_bytes, why)
+            for kind, tally in tallies
         ]
 
     def pre_wire_lines(self) -> list[Line]:
@@ -250,7 +258,7 @@ class _LedgerBuilder:
         capture began. So for streams the packets are used.
         """
         if self.note is None or not self.is_counted:
-            return _sum(seen for _, seen in self.by_type.values())
+            return _sum(captured for _, captured in self.by_type.values())
         messages = self.messages
         balance = self.note.balance
         mine = messages.is_stream & self.is_node[messages.source]
@@ -271,8 +279,10 @@ class _LedgerBuilder:
         }
         framing_bytes = int(messages.framing_bytes.sum())
         lines = [Line(STREAMS, "framing", int(framed.sum()), framing_bytes)]
-        for what, found in sizes.items():
-            lines.append(Line(STREAMS, what, sum(map(bool, found)), sum(found)))
+        for what, byte_counts in sizes.items():
+            lines.append(
+                Line(STREAMS, what, sum(map(bool, byte_counts)), sum(byte_counts))
+            )
         missing = [way.direction.missing_bytes for way in ways]
         why = f"{sum(missing):,} bytes of streams are in no packet of the file"
         return [*lines, Line(STREAMS, "lacking", sum(map(bool, missing)), 0, why)]
@@ -281,14 +291,14 @@ class _LedgerBuilder:
         """Return the ledger lines for the headers of all packets with a payload."""
         columns = self.columns
         data = self.has_data
-        found = []
+        lines = []
         for what, carried in (("UDP", h.UDP), ("TCP", h.TCP)):
-            cut = [one for one in self.reassembled if one.carried == carried]
-            fragments = [packet for one in cut for packet in one.packets]
+            cut = [whole for whole in self.reassembled if whole.carried == carried]
+            fragments = [packet for whole in cut for packet in whole.packets]
             why = f"{len(cut):,} in {len(fragments):,} fragments"
             size = int(columns.payload_bytes[fragments].sum())
-            size -= sum(len(one.data) for one in cut)
-            found.append(Line(HEADERS, f"{what} of what was cut", len(cut), size, why))
+            size -= sum(len(whole.data) for whole in cut)
+            lines.append(Line(HEADERS, f"{what} of what was cut", len(cut), size, why))
         for what, mask, layer in (
             ("UDP", self.is_udp, columns.transport_bytes),
             ("TCP", data & self.is_tcp, columns.transport_bytes),
@@ -298,8 +308,8 @@ class _LedgerBuilder:
             line = _masked_line(HEADERS, what, mask, layer)
             if what == "TCP" and self.note is not None and self.note.source == "tap":
                 line = msgspec.structs.replace(line, why=_TAP_REMARK)
-            found.append(line)
-        return found
+            lines.append(line)
+        return lines
 
     def control(self) -> list[Line]:
         """Return the ledger lines for TCP control segments, which have no payload."""
@@ -317,8 +327,8 @@ class _LedgerBuilder:
 
     def forged(self) -> list[Line]:
         """Return the lines for datagrams from a node's address that it did not send."""
-        seen = _sum(seen for _, seen in self.by_type.values())
-        surplus = _subtract(seen, self._sent())
+        captured_total = _sum(captured for _, captured in self.by_type.values())
+        surplus = _subtract(captured_total, self._sent())
         if surplus.messages <= 0 or self.caveats():
             return []
         by_type = {
@@ -376,11 +386,11 @@ def _node_mask(messages: Messages, note: Note | None) -> Mask:
     hosts = {host_of(text) for text in listening}
     streams = {end for stream in messages.streams for end in stream.ends}
     endpoints = zip(ends.texts, ends.addresses, strict=True)
-    found = [
+    is_node = [
         text in listening or (code in streams and address[0] in hosts)
         for code, (text, address) in enumerate(endpoints)
     ]
-    return np.array(found or [False])
+    return np.array(is_node or [False])
 
 
 def _counted_nodes(note: Note) -> list[str]:
@@ -417,12 +427,12 @@ def _counter_delta(before: Counters | None, after: Counters) -> Counters:
     """Return what was sent and dropped between two readings."""
     if before is None or _was_reset(before, after):
         return after
-    found = Counters(dropped=Counter(after.dropped) - Counter(before.dropped))
+    delta = Counters(dropped=Counter(after.dropped) - Counter(before.dropped))
     for kind, tally in after.sent.items():
         if tally != (old := before.sent.get(kind, Tally())):
             size = tally.payload_bytes - old.payload_bytes
-            found.sent[kind] = Tally(tally.messages - old.messages, size)
-    return found
+            delta.sent[kind] = Tally(tally.messages - old.messages, size)
+    return delta
 
 
 def _subtract(whole: Tally, part: Tally) -> Tally:

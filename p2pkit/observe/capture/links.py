@@ -131,19 +131,19 @@ MAX_TLVS = 32
 def _nflog(frame: ByteSlices) -> Link:
     """Read an NFLOG header: a list of TLVs, one of which holds the packet."""
     is_big = (frame.byte(4) == 0) & (frame.byte(5) > 0)  # the logging host's order
-    at = _constant(frame, 4)
-    found = np.zeros(len(frame), np.bool_)
+    offset = _constant(frame, 4)
+    has_packet = np.zeros(len(frame), np.bool_)
     for _ in range(MAX_TLVS):
         length, kind = (
-            np.where(is_big, frame.uint_be(at + i, 2), frame.uint_le(at + i, 2))
+            np.where(is_big, frame.uint_be(offset + i, 2), frame.uint_le(offset + i, 2))
             for i in (0, 2)
         )
-        found |= (kind & 0x7FFF == PACKET_TLV) & (length >= 4)
-        left = ~found & (length >= 4) & (at < frame.length)
+        has_packet |= (kind & 0x7FFF == PACKET_TLV) & (length >= 4)
+        left = ~has_packet & (length >= 4) & (offset < frame.length)
         if not left.any():
             break
-        at = np.where(left, at + (length + 3) // 4 * 4, at)
-    return at + 4, np.where(found, _family_type(frame.byte(0)), NOT_IP)
+        offset = np.where(left, offset + (length + 3) // 4 * 4, offset)
+    return offset + 4, np.where(has_packet, _family_type(frame.byte(0)), NOT_IP)
 
 
 # --- Wi-Fi ---------------------------------------------------------------------------
@@ -172,15 +172,18 @@ def _radiotap(frame: ByteSlices) -> Link:
 def _radio_flags(frame: ByteSlices) -> Ints:
     """Return radiotap's Flags field, located through the presence bitmaps."""
     present = frame.uint_le(4, 4)
-    at = _constant(frame, 8)
+    offset = _constant(frame, 8)
     more = present >> 31 != 0
     for _ in range(MAX_WRAPPERS):
         if not more.any():
             break
-        more, at = more & (frame.uint_le(at, 4) >> 31 != 0), np.where(more, at + 4, at)
+        more, offset = (
+            more & (frame.uint_le(offset, 4) >> 31 != 0),
+            np.where(more, offset + 4, offset),
+        )
     has_time = present & 1 != 0
-    at = np.where(has_time, (at + 7) // 8 * 8 + 8, at)
-    return np.where(present & 2 != 0, frame.byte(at), 0)
+    offset = np.where(has_time, (offset + 7) // 8 * 8 + 8, offset)
+    return np.where(present & 2 != 0, frame.byte(offset), 0)
 
 
 def _prism(frame: ByteSlices) -> Link:

@@ -56,7 +56,7 @@ def capture_ports(
         report = recording.finish(Names())
     finally:
         recording.close()
-    found = Note(
+    note = Note(
         source="ring",
         why="this user may capture the host's loopback",
         balance=compute_balance(report, {}, {}, set()),
@@ -65,7 +65,7 @@ def capture_ports(
         mtu=link.mtu,
         offload=link.offload,
     )
-    save_and_report(packets, found)
+    save_and_report(packets, note)
 
 
 def _packet_socket() -> socket.socket:

@@ -56,7 +56,7 @@ class Messages:
         self.streams: list[Connection] = read_streams(reading)
         framed = [message for stream in self.streams for message in stream.messages]
         plain, joined = map(self._known_datagrams, reading.datagrams)
-        self._payloads = [one.cut.data for one in framed]
+        self._payloads = [message.cut.data for message in framed]
         self._payloads += [joined.payload.piece(index) for index in range(len(joined))]
         plain_rows, joined_rows = map(self._datagram_rows, (plain, joined))
         whole = np.concatenate([plain_rows, _stream_rows(framed), joined_rows], axis=1)
@@ -106,12 +106,12 @@ class Messages:
         """Return each message's type; a datagram has that of its packet."""
         kinds = self.reading.types
         wire = self.reading.wire
-        found = Types(kinds.codes[self.packet], list(kinds.names))
+        types = Types(kinds.codes[self.packet], list(kinds.names))
         if framed:
             assert wire is not None
-            spoken = wire.types(ByteSlices.of([one.cut.data for one in framed]))
-            found.put(self.is_stream, spoken[self._slot[self.is_stream]])
-        return found
+            spoken = wire.types(ByteSlices.of([message.cut.data for message in framed]))
+            types.put(self.is_stream, spoken[self._slot[self.is_stream]])
+        return types
 
 
 def _stream_rows(framed: list[StreamMessage]) -> Ints:
@@ -278,9 +278,9 @@ class Conversation:
         ours, theirs = (self._endpoints(name) for name in self.ends)
         mask = np.isin(ends.source, ours) & np.isin(ends.destination, theirs)
         mask |= np.isin(ends.source, theirs) & np.isin(ends.destination, ours)
-        found = np.flatnonzero(mask).tolist()
-        self.numbers = found[-limit:]
-        self.omitted = len(found) - len(self.numbers)
+        numbers = np.flatnonzero(mask).tolist()
+        self.numbers = numbers[-limit:]
+        self.omitted = len(numbers) - len(self.numbers)
 
     def _endpoints(self, name: str) -> Ints:
         """Return a node's endpoints: its listen address and its outgoing ports."""
@@ -368,7 +368,9 @@ class Conversation:
             if messages.types.name(index) not in UNDECODED
         ]
         if codec is not None and readable:
-            transits = (MessageTransit(None, 0.0, "", "", "", one) for one in readable)
+            transits = (
+                MessageTransit(None, 0.0, "", "", "", payload) for payload in readable
+            )
             return "\n".join(decoded(transit, codec) for transit in transits)
         data = self.reading.headers.payload.piece(number)
         more = "..." if len(data) > PREVIEW_BYTES else ""

@@ -318,8 +318,11 @@ class Packets:
 
         is_whole = self.note is not None or not self._is_running
         messages = self.said if is_whole else Messages(self._read(RECENT_RINGS))
-        found = Conversation(messages, a, b, limit)
-        return "\n\n".join(reversed([str(one) for one in found])) or NO_PACKETS_YET
+        conversation = Conversation(messages, a, b, limit)
+        return (
+            "\n\n".join(reversed([str(packet) for packet in conversation]))
+            or NO_PACKETS_YET
+        )
 
     def _name(self, node: int | str) -> str:
         if isinstance(node, str):
@@ -381,10 +384,10 @@ class Packets:
         from p2pkit.observe.capture.messages import Messages
 
         reading = self.reading
-        found: Messages | None = self.__dict__.get("_messages")
-        if found is None or found.reading is not reading:
-            found = self.__dict__["_messages"] = Messages(reading)
-        return found
+        messages: Messages | None = self.__dict__.get("_messages")
+        if messages is None or messages.reading is not reading:
+            messages = self.__dict__["_messages"] = Messages(reading)
+        return messages
 
     @property
     def damage(self) -> str:
@@ -412,11 +415,15 @@ class Packets:
     def reading(self) -> Reading:
         """The parsed columns for all tables; its arrays are read-only."""
         records = self.records
-        protocol, found = self.__dict__.get("_reading", (None, None))
-        if found is None or found.records is not records or protocol != self.protocol:
-            found = self._read()
-            self.__dict__["_reading"] = self.protocol, found
-        return cast("Reading", found)
+        protocol, reading = self.__dict__.get("_reading", (None, None))
+        if (
+            reading is None
+            or reading.records is not records
+            or protocol != self.protocol
+        ):
+            reading = self._read()
+            self.__dict__["_reading"] = self.protocol, reading
+        return cast("Reading", reading)
 
     def _read(self, max_rings: int = 0) -> Reading:
         from p2pkit.observe.capture.files import read_records
@@ -606,7 +613,7 @@ def require_free_path(path: Path, *, overwrite: bool) -> None:
             "a name that ends in .pcapng"
         )
         raise CaptureError(reason)
-    existing = [one for one in (path, note) if os.path.lexists(one)]
+    existing = [file for file in (path, note) if os.path.lexists(file)]
     if existing and not overwrite:
         reason = (
             f"{existing[0]} is there already, and a capture would replace it: give "
@@ -693,14 +700,14 @@ def open_in_wireshark(path: Path) -> str:
     _viewer_processes[:] = [
         process for process in _viewer_processes if process.poll() is None
     ]
-    one = subprocess.Popen(
+    viewer = subprocess.Popen(
         [program, *RESOLVE_HOSTS, "-r", str(path)],
         stdin=subprocess.DEVNULL,
         stdout=subprocess.DEVNULL,
         stderr=subprocess.DEVNULL,
         start_new_session=True,
     )
-    _viewer_processes.append(one)
+    _viewer_processes.append(viewer)
     return f"Wireshark opens {path}"
 
 

@@ -94,8 +94,8 @@ def comment(text: str) -> bytes:
 
 def options(pairs: Iterable[tuple[int, bytes]]) -> bytes:
     """Encode options and their end marker, omitting those with an empty value."""
-    found = b"".join(_option(kind, value) for kind, value in pairs if value)
-    return found + bytes(4) if found else b""
+    encoded = b"".join(_option(kind, value) for kind, value in pairs if value)
+    return encoded + bytes(4) if encoded else b""
 
 
 def packet_at(data: bytes | memoryview, start: int) -> tuple[int, int, bytes]:

@@ -188,7 +188,9 @@ class Reading:
         for chunk in chunks(len(some)):
             for wire, those in guess(some.payload[chunk]):
                 parts.setdefault(wire.name, (wire, []))[1].append(those + chunk.start)
-        return [(wire, some[np.concatenate(found)]) for wire, found in parts.values()]
+        return [
+            (wire, some[np.concatenate(indices)]) for wire, indices in parts.values()
+        ]
 
     def _matches_wire(self, some: Datagrams, wire: Wire) -> Mask:
         """Return a mask of the datagrams that use the given wire format.
@@ -227,7 +229,7 @@ class Reading:
         answers = np.full(len(self), -1, np.int64)
         if not dht:
             return answers
-        packet = np.concatenate([one.packet for one in dht])
+        packet = np.concatenate([batch.packet for batch in dht])
         ends = self.endpoints
         source = ends.source[packet]
         to = ends.destination[packet]
@@ -235,9 +237,9 @@ class Reading:
         is_answer = np.isin(kinds.codes[packet], answer_codes)
         asker = np.where(is_answer, to, source)
         asked = np.where(is_answer, source, to)
-        bounds = np.cumsum([len(one) for one in dht])[:-1]
+        bounds = np.cumsum([len(batch) for batch in dht])[:-1]
         parts = zip(dht, np.split(asker, bounds), np.split(asked, bounds), strict=True)
-        key = np.concatenate([krpc.keys(one.payload, a, b) for one, a, b in parts])
+        key = np.concatenate([krpc.keys(batch.payload, a, b) for batch, a, b in parts])
         if len(dht) > 1:
             order = np.argsort(packet, kind="stable")
             packet = packet[order]
@@ -259,32 +261,32 @@ def _node_mask(
 ) -> Mask:
     """Return which of `count` endpoints sent or received a decodable message."""
     source, to = ends
-    found = np.zeros(count, np.bool_)
+    is_node = np.zeros(count, np.bool_)
     for _ in range(MAX_TRIES):
         first = np.full(count, -1, np.int64)
         first[source[sought[::-1]]] = sought[::-1]
         tried = first[first >= 0]
         for index in tried.tolist():
             both = [source[index], to[index]]
-            if not found[both].any() and wire.is_message(payload.piece(index)):
-                found[both] = True
+            if not is_node[both].any() and wire.is_message(payload.piece(index)):
+                is_node[both] = True
         sought = np.setdiff1d(sought, tried)
-        sought = sought[~(found[source[sought]] | found[to[sought]])]
-    return found
+        sought = sought[~(is_node[source[sought]] | is_node[to[sought]])]
+    return is_node
 
 
 def _types_of(some: Datagrams, wire: Wire) -> Types:
-    found = Types.unknown(len(some), [TRUNCATED])
+    kinds = Types.unknown(len(some), [TRUNCATED])
     for chunk in chunks(len(some)):
         payload = some.payload[chunk]
         is_cut = some.is_truncated[chunk]
         if not is_cut.any():
-            found.put(chunk, wire.types(payload))
+            kinds.put(chunk, wire.types(payload))
             continue
         whole = np.flatnonzero(~is_cut)
-        found.codes[chunk] = found.code(TRUNCATED)
-        found.put(whole + chunk.start, wire.types(payload[whole]))
-    return found
+        kinds.codes[chunk] = kinds.code(TRUNCATED)
+        kinds.put(whole + chunk.start, wire.types(payload[whole]))
+    return kinds
 
 
 def read(

@@ -122,11 +122,11 @@ class Recording:
             )
             return msgspec.convert(self._receive(FINISH_TIMEOUT_S), Report)
         except _RecorderDied as gone:
-            seen = ring.kernel_counts(self._sock)  # shared with the dead recorder
+            counts = ring.kernel_counts(self._sock)  # shared with the dead recorder
             census = finish(self._path, names)
-            unsaved = seen.packets - seen.dropped - census.packets
+            unsaved = counts.packets - counts.dropped - census.packets
             trouble = f"{gone}: what it had written is kept"
-            return Report(*seen, unsaved=unsaved, trouble=trouble, census=census)
+            return Report(*counts, unsaved=unsaved, trouble=trouble, census=census)
         finally:
             self.close()
 
@@ -195,7 +195,7 @@ class _RecorderDied(CaptureError):
 
 
 def _by_address_text(names: Mapping[Address, str]) -> dict[str, str]:
-    return {format_address(at): name for at, name in names.items()}
+    return {format_address(address): name for address, name in names.items()}
 
 
 # --- the process ---------------------------------------------------------------------
@@ -255,7 +255,9 @@ class Recorder:
         counts = ring.kernel_counts(self._sock)
         self._drain_remaining(counts)
         request = json.loads(line) if line else {"nodes": self._config.nodes}
-        names = Names(**{key: _by_address(one) for key, one in request.items()})
+        names = Names(
+            **{key: _by_address(by_address) for key, by_address in request.items()}
+        )
         _reply(self._control, msgspec.to_builtins(self._finish(names, counts)))
 
     def _record(self) -> None:
@@ -314,7 +316,7 @@ def _reply(control: socket.socket, message: dict[str, Any]) -> None:
 
 
 def _by_address(names: dict[str, str]) -> dict[Address, str]:
-    return {parse_address(at): name for at, name in names.items()}
+    return {parse_address(address): name for address, name in names.items()}
 
 
 def main() -> None:

@@ -25,14 +25,16 @@ MIN_STEP_S = 0.001
 def flights(messages: Messages) -> list[MessageTransit]:
     """Return a `MessageTransit` record for every message, in order of time."""
     hosts = messages.reading.hosts
-    found = []
+    transits = []
     for index, at_s in enumerate(messages.at_s.tolist()):
         source = hosts[messages.source[index]]
         to = hosts[messages.destination[index]]
         kind = messages.types.name(index)
         kind = "" if kind in UNDECODED else kind
-        found.append(MessageTransit(at_s, at_s, source, to, kind, messages.data(index)))
-    return sorted(found, key=lambda one: one.at_s)
+        transits.append(
+            MessageTransit(at_s, at_s, source, to, kind, messages.data(index))
+        )
+    return sorted(transits, key=lambda transit: transit.at_s)
 
 
 def film(messages: Messages, step_s: float | None = None) -> Film:
@@ -40,10 +42,10 @@ def film(messages: Messages, step_s: float | None = None) -> Film:
 
     `step_s`: seconds of the run per frame; defaults to 1/400 of the capture's duration.
     """
-    found = Film()
+    animation = Film()
     for frame in frames(messages, step_s):
-        found.append(frame)
-    return found
+        animation.append(frame)
+    return animation
 
 
 def frames(messages: Messages, step_s: float | None = None) -> Iterator[Frame]:
@@ -87,7 +89,7 @@ class _ReplayState:
         links = {(mark.source, mark.target, "talked"): None for mark in marks}
         new = tuple(link for link in links if link not in self.seen_links)
         self.seen_links.update(new)
-        busy = {name: None for one in marks for name in (one.source, one.target)}
+        busy = {name: None for mark in marks for name in (mark.source, mark.target)}
         return Frame(
             number=number,
             at_s=self.at_s[some[-1]],

@@ -48,7 +48,7 @@ REJECT_ALL: Program = (_REJECT,)
 
 def attach(sock: socket.socket, program: Program) -> None:
     """Attach a BPF filter to a socket."""
-    code = b"".join(struct.pack("=HBBI", *one) for one in program)
+    code = b"".join(struct.pack("=HBBI", *instruction) for instruction in program)
     memory = ctypes.create_string_buffer(code, len(code))
     where = ctypes.addressof(memory)
     # struct sock_fprog: a count, and after some padding a pointer.
@@ -96,9 +96,9 @@ MAX_RANGES = 400
 
 def network_filter(network: str) -> Program:
     """Return a filter for IPv4 packets from or to a network like ``127.5.0.0/16``."""
-    found = ipaddress.IPv4Network(network)
-    mask = int(found.netmask)
-    number = int(found.network_address)
+    subnet = ipaddress.IPv4Network(network)
+    mask = int(subnet.netmask)
+    number = int(subnet.network_address)
     return (
         (_LOAD_HALF, 0, 0, _TYPE_AT),
         (_IS_EQUAL, 0, 7, _IPV4),
@@ -148,17 +148,17 @@ def port_ranges(ports: Iterable[int]) -> list[tuple[int, int]]:
     >>> port_ranges([7, 5, 6, 9])
     [(5, 7), (9, 9)]
     """
-    found: list[tuple[int, int]] = []
+    ranges: list[tuple[int, int]] = []
     for port in sorted(set(ports)):
-        if found and port == found[-1][1] + 1:
-            found[-1] = found[-1][0], port
+        if ranges and port == ranges[-1][1] + 1:
+            ranges[-1] = ranges[-1][0], port
         else:
-            found.append((port, port))
-    while len(found) > MAX_RANGES:
-        gaps = [after[0] - one[1] for one, after in pairwise(found)]
+            ranges.append((port, port))
+    while len(ranges) > MAX_RANGES:
+        gaps = [after[0] - before[1] for before, after in pairwise(ranges)]
         near = gaps.index(min(gaps))
-        found[near : near + 2] = [(found[near][0], found[near + 1][1])]
-    return found
+        ranges[near : near + 2] = [(ranges[near][0], ranges[near + 1][1])]
+    return ranges
 
 
 BLOCK_BYTES = 1 << 20
@@ -208,8 +208,8 @@ class KernelCounts(NamedTuple):
 
 def kernel_counts(sock: socket.socket) -> KernelCounts:
     """Read and reset the kernel's counters for a ring's socket."""
-    found = sock.getsockopt(SOL_PACKET, PACKET_STATISTICS, 12)
-    return KernelCounts(*struct.unpack("=3I", found))
+    packed = sock.getsockopt(SOL_PACKET, PACKET_STATISTICS, 12)
+    return KernelCounts(*struct.unpack("=3I", packed))
 
 
 class Ring:
@@ -327,14 +327,14 @@ def interface_at(sock: socket.socket, name: str) -> Interface:
     except OSError:
         return Interface()
     (mtu,) = struct.unpack_from("=i", answer, 16)
-    found = []
+    offloads = []
     for ask in _OFFLOAD_QUERIES:
         value = ctypes.create_string_buffer(struct.pack("=II", ask, 0), 8)
         where = struct.pack("@P", ctypes.addressof(value))
         with contextlib.suppress(OSError):
             fcntl.ioctl(sock, SIOCETHTOOL, request + where.ljust(24, b"\0"))
-            found.append(struct.unpack("=II", value.raw)[1] != 0)
-    return Interface(mtu, any(found) if found else None)
+            offloads.append(struct.unpack("=II", value.raw)[1] != 0)
+    return Interface(mtu, any(offloads) if offloads else None)
 
 
 # Validation of crafted packets before they are sent.

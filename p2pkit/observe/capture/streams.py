@@ -131,20 +131,20 @@ class Connection:
 
 def read_streams(reading: Reading) -> list[Connection]:
     """Return the connections of a capture, in the order in which they begin."""
-    found: list[Connection] = []
-    open_ones: dict[tuple[int, int], Connection] = {}
+    connections: list[Connection] = []
+    open_connections: dict[tuple[int, int], Connection] = {}
     segments = heapq.merge(_whole_segments(reading), _defrag_segments(reading))
     for packet, data in segments:
         ends = packet.source, packet.destination
         key = ends if ends[0] < ends[1] else ends[::-1]
-        connection = open_ones.get(key)
+        connection = open_connections.get(key)
         if connection is None or connection.is_replaced_by(packet):
-            connection = open_ones[key] = Connection(packet, reading.wire)
-            found.append(connection)
+            connection = open_connections[key] = Connection(packet, reading.wire)
+            connections.append(connection)
         connection.add_segment(packet, data)
-    for connection in found:
+    for connection in connections:
         connection.end()
-    return found
+    return connections
 
 
 def _whole_segments(reading: Reading) -> Iterator[tuple[TcpPacket, bytes]]:
@@ -163,7 +163,7 @@ def _whole_segments(reading: Reading) -> Iterator[tuple[TcpPacket, bytes]]:
 def _defrag_segments(reading: Reading) -> Iterator[tuple[TcpPacket, bytes]]:
     """Yield the segments reassembled from IP fragments."""
     ends = reading.endpoints
-    for whole in sorted(reading.headers.wholes, key=lambda one: one.last):
+    for whole in sorted(reading.headers.wholes, key=lambda whole: whole.last):
         if whole.carried == TCP:
             sequence, acknowledged, flags = TCP_FIELDS.unpack_from(whole.transport)
             packet = TcpPacket(
@@ -361,29 +361,29 @@ class MessageSplitter:
         self._buffer += piece.data
         if not self._is_synced:
             landmark = getattr(self._new_framing(b""), "landmark", None)
-            found = landmark and landmark.search(piece.data, 1)
-            at = found.start() if found else 0
-            self._sizes += filter(None, (at, len(piece.data) - at))
+            match = landmark and landmark.search(piece.data, 1)
+            start = match.start() if match else 0
+            self._sizes += filter(None, (start, len(piece.data) - start))
             self._resync()
         return self._split(piece.packet) if self._is_synced else []
 
     def _split(self, packet: int) -> list[FramedMessage]:
         before = len(self._buffer)
         try:
-            found = self._framing.split(self._buffer)
+            messages = self._framing.split(self._buffer)
         except (FrameTooLarge, RemoteProtocolError):
             # The bytes that the framing consumed before it failed are lost.
             self.unread_bytes += before - len(self._buffer)
             self._lose_sync()
             return []
-        if not found:
+        if not messages:
             return []
-        extra = before - len(self._buffer) - sum(map(len, found))
+        extra = before - len(self._buffer) - sum(map(len, messages))
         # Every p2pkit framing adds the same overhead to each message.
-        each, rest = divmod(extra, len(found))
+        each, rest = divmod(extra, len(messages))
         return [
             FramedMessage(packet, data, each + (rest if not number else 0))
-            for number, data in enumerate(found)
+            for number, data in enumerate(messages)
         ]
 
     def _lose_sync(self) -> None:
@@ -411,12 +411,12 @@ class MessageSplitter:
         for opening in dict.fromkeys((b"", self.wire.opening)):
             framing = self._new_framing(opening)
             try:
-                found = framing.split(bytearray(self._buffer))
+                messages = framing.split(bytearray(self._buffer))
             except (FrameTooLarge, RemoteProtocolError):
                 continue
-            if not found:
+            if not messages:
                 answer = None
-            elif found[0] and all(map(self.wire.is_message, found)):
+            elif messages[0] and all(map(self.wire.is_message, messages)):
                 # An empty message proves nothing: zeros in a payload look like one.
                 self._framing = self._new_framing(opening)
                 return True

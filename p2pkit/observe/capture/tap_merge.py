@@ -41,9 +41,9 @@ def merge(files: Iterable[Path], path: Path, names: Names) -> tuple[PacketCounts
 
 def merge_by_time(files: Iterable[Path]) -> list[TapEntry]:
     """Return the entries of several hosts' socket I/O logs in order of time."""
-    entries = (one for file in files for one in read_entries(file.read_bytes()))
+    entries = (entry for file in files for entry in read_entries(file.read_bytes()))
     # A stable sort keeps the order of one host's notes with equal timestamps.
-    return sorted(entries, key=lambda one: one.at_ns)
+    return sorted(entries, key=lambda entry: entry.at_ns)
 
 
 class _FrameSynthesizer:
@@ -114,14 +114,14 @@ def read_entries(data: bytes) -> Iterator[TapEntry]:
 def _notes(data: bytes) -> Iterator[tap.Note]:
     decode = msgspec.msgpack.Decoder(list[tap.Note]).decode
     view = memoryview(data)
-    at = 0
-    while at + tap.HEAD.size <= len(data):
-        (length,) = tap.HEAD.unpack_from(data, at)
-        at += tap.HEAD.size
-        if at + length > len(data):
+    offset = 0
+    while offset + tap.HEAD.size <= len(data):
+        (length,) = tap.HEAD.unpack_from(data, offset)
+        offset += tap.HEAD.size
+        if offset + length > len(data):
             return  # the file was truncated within this batch
-        yield from decode(view[at : at + length])
-        at += length
+        yield from decode(view[offset : offset + length])
+        offset += length
 
 
 def _endpoints(body: bytes) -> tuple[Address, Address]:

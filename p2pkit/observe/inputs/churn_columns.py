@@ -106,7 +106,7 @@ def identify_columns(
     if columns is not None:
         width = max(len(titles), width_of(rows))
         roles = {
-            role: column_of(given, titles, width) for role, given in columns.items()
+            role: column_of(column, titles, width) for role, column in columns.items()
         }
     elif titles:
         roles = _title_roles(titles, rows, online)

@@ -141,14 +141,16 @@ def _pair_events(
 ) -> list[Session]:
     """Pair events into sessions; a node that first leaves was online at time 0."""
     sessions: dict[str, list[Session]] = {}
-    for at in sorted(range(len(nodes)), key=times_s.__getitem__):
-        name = nodes[at]
-        at_s = times_s[at]
-        own = sessions.setdefault(name, [] if is_up[at] else [Session(name, 0.0, inf)])
+    for index in sorted(range(len(nodes)), key=times_s.__getitem__):
+        name = nodes[index]
+        at_s = times_s[index]
+        own = sessions.setdefault(
+            name, [] if is_up[index] else [Session(name, 0.0, inf)]
+        )
         is_online = bool(own) and own[-1].ended_s == inf
-        if is_up[at] and not is_online:
+        if is_up[index] and not is_online:
             own.append(Session(name, at_s, inf))
-        elif is_online and not is_up[at]:
+        elif is_online and not is_up[index]:
             own[-1] = own[-1]._replace(ended_s=at_s)
     return [session for own in sessions.values() for session in own]
 
@@ -157,18 +159,18 @@ def _parse_sessions(
     trace: TraceTable, times_s: Mapping[str, Sequence[float]], is_up: Sequence[bool]
 ) -> Iterator[Session]:
     node = trace.roles["node"]
-    for at, row in enumerate(trace.rows):
-        began_s = times_s["start"][at]
+    for index, row in enumerate(trace.rows):
+        began_s = times_s["start"][index]
         if "end" in times_s:
-            ended_s = times_s["end"][at]
+            ended_s = times_s["end"][index]
         else:
-            ended_s = began_s + times_s["duration"][at]
+            ended_s = began_s + times_s["duration"][index]
         if ended_s < began_s:
             reason = f"the session in {row} ends before it starts; {COLUMNS_HINT}"
             raise FormatError(reason)
         if row.cells[node].lower() in ("total", "sum", "mean", "average"):
             raise FormatError(f"{row} looks like a summary row: delete it")
-        if is_up[at]:
+        if is_up[index]:
             yield Session(row.cells[node], began_s, ended_s)
         else:  # the node still belongs to the trace
             yield Session(row.cells[node], 0.0, 0.0)

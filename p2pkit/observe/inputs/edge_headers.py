@@ -46,8 +46,8 @@ def split_header(
     wanted = {title.casefold() for title in columns or () if isinstance(title, str)}
     if header is False:
         return TitledRows((), table.rows)
-    if found := _split_at_known_titles(table.rows, wanted, header):
-        return found
+    if titled := _split_at_known_titles(table.rows, wanted, header):
+        return titled
     first, *rest = table.rows
     has_untitled_index = not first.cells[0] and all(row.cells[0] for row in rest)
     if header or has_untitled_index:
@@ -90,8 +90,10 @@ def endpoint_columns(titles: Sequence[str]) -> tuple[int, int] | None:
 
 def neighbors_column(titles: Sequence[str]) -> int:
     """Return the neighbor-list column that follows a node column; 0 if none."""
-    found = (c for c, title in enumerate(titles) if title.lower() in NEIGHBOR_WORDS)
-    column = next(found, 0)
+    candidates = (
+        c for c, title in enumerate(titles) if title.lower() in NEIGHBOR_WORDS
+    )
+    column = next(candidates, 0)
     follows_node = column and NODE_WORDS.issuperset(words_of(titles[column - 1]))
     return column if follows_node else 0
 

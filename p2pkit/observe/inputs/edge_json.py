@@ -35,8 +35,8 @@ def edges_in_json(
     if isinstance(value.get("columns"), list) and "data" in value:  # pandas, "split"
         return edges_in_records([value["columns"], *value["data"]], columns)
     if (edges := _listed_edges(value)) is not None:
-        found = _parse_list(edges, form or "edges", columns)
-        return _with_listed_nodes(value, found)
+        parsed = _parse_list(edges, form or "edges", columns)
+        return _with_listed_nodes(value, parsed)
     if (graph := _wrapped_graph(value)) is not None:
         return edges_in_json(graph, form, columns)
     if _is_table_of_columns(value, columns):
@@ -128,9 +128,9 @@ def _parse_list(items: list[Any], form: str | None, columns: Columns | None) -> 
     if form == "adjacency":
         return _parse_neighbors_by_index(rows)
     if form is None and columns is None and _are_mutual_neighbors(rows):
-        found = _parse_neighbors_by_index(rows)
-        _reject_ambiguous_pairs(rows, found)
-        return found
+        edges = _parse_neighbors_by_index(rows)
+        _reject_ambiguous_pairs(rows, edges)
+        return edges
     return _parse_rows(rows, form, columns)
 
 
@@ -244,8 +244,8 @@ def _parse_cytoscape_elements(
     endpoint_keys = {keys[end] for end in ends}
     nodes = [record for record in records if endpoint_keys.isdisjoint(record)]
     edges = [record for record in records if not endpoint_keys.isdisjoint(record)]
-    found = _parse_edge_records(edges, keys, ends)
-    return _with_nodes(nodes, found) if nodes else found
+    parsed = _parse_edge_records(edges, keys, ends)
+    return _with_nodes(nodes, parsed) if nodes else parsed
 
 
 # Nodes and their neighbors.

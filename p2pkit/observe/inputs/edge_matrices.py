@@ -110,7 +110,9 @@ def _is_border_data(rows: Sequence[Row], header: bool | None) -> bool:
     The two are equal in every symmetric matrix without labels, too.
     """
     corner, *border = rows[0].cells
-    has_one_diagonal = all(row.cell(at) == corner for at, row in enumerate(rows))
+    has_one_diagonal = all(
+        row.cell(column) == corner for column, row in enumerate(rows)
+    )
     if not has_one_diagonal or not are_numbers(set(border) - NO_ENTRY):
         return False
     if header is not None:
@@ -168,7 +170,9 @@ def _unmistakable_matrix(rows: Sequence[Row], first_column: int) -> _Matrix | No
         return None
     if all(entry in (0, 1) for row in matrix for entry in row):
         return matrix
-    if all(row.cell(at) in NO_ENTRY for at, row in enumerate(rows, first_column)):
+    if all(
+        row.cell(column) in NO_ENTRY for column, row in enumerate(rows, first_column)
+    ):
         return matrix
     transposed = [list(column) for column in zip(*matrix, strict=True)]
     return matrix if matrix == transposed and _has_zero_diagonal(matrix) else None
@@ -184,7 +188,9 @@ def _is_full(rows: Sequence[Row], width: int) -> bool:
     """Return whether all rows have a width, or the diagonal is empty and some do."""
     *upper, last = rows
     first_column = width - len(rows)
-    is_blank = not any(row.cell(at) for at, row in enumerate(rows, first_column))
+    is_blank = not any(
+        row.cell(column) for column, row in enumerate(rows, first_column)
+    )
     if is_blank:
         return width_of(upper) == width and len(last.cells) < width
     return all(len(row.cells) == width for row in rows)
@@ -210,7 +216,7 @@ def _reject_damaged_matrix(rows: Sequence[Row]) -> None:
     corner = rows[:3]
     if len(corner) < 3 or width_of(rows) < 3:
         return
-    if any(row.cell(at) for at, row in enumerate(corner)):
+    if any(row.cell(column) for column, row in enumerate(corner)):
         return
     _reject_invalid_entries(rows)
     raise FormatError(

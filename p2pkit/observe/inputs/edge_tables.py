@@ -85,10 +85,10 @@ def edges_in_text(
                 f"the lines above line {line} seem to declare nodes, as in TGF: delete "
                 "them, or else that line"
             )
-    found = edges_in_table(table, form, columns, header)
-    if found.form == "adjacency matrix" and not table.separator:
-        require_visible_gaps(table.rows, len(found.names))
-    return found
+    edges = edges_in_table(table, form, columns, header)
+    if edges.form == "adjacency matrix" and not table.separator:
+        require_visible_gaps(table.rows, len(edges.names))
+    return edges
 
 
 def edges_in_table(
@@ -112,9 +112,9 @@ def edges_in_table(
     if (
         form is None
         and columns is None
-        and (found := recognized_matrix(table.rows, header))
+        and (edges := recognized_matrix(table.rows, header))
     ):
-        return found
+        return edges
 
     titled = split_header(table, columns, header)
     if columns is not None:

@@ -35,17 +35,17 @@ def edges_of(
     form: str, pairs: Iterable[tuple[str, str]], names: Iterable[str] = ()
 ) -> Edges:
     """Collect nodes in order of appearance, and edges without self-loops."""
-    found = dict.fromkeys(names)
+    nodes = dict.fromkeys(names)
     kept = []
     for count, (a, b) in enumerate(pairs, 1):
         if count > MAX_EDGES:
             raise FormatError(f"it has more than {MAX_EDGES:,} edges: use a subgraph")
-        found[a] = found[b] = None
+        nodes[a] = nodes[b] = None
         if a != b:
             kept.append((a, b))
     if not kept:
         raise FormatError("there is no edge: write the names of two nodes on each line")
-    return Edges(form, list(found), kept)
+    return Edges(form, list(nodes), kept)
 
 
 def pairs_in(rows: Sequence[Row], a: int, b: int) -> list[tuple[str, str]]:

@@ -103,18 +103,18 @@ def read_topology(
         if format not in (None, *FORMATS):
             raise FormatError(f"format={format!r} is not one of {', '.join(FORMATS)}")
         if isinstance(source, str | os.PathLike):
-            found = _edges_in_file(read_file(source), format, columns, header)
+            edges = _edges_in_file(read_file(source), format, columns, header)
         elif hasattr(source, "itertuples"):
             is_square = list(source.index) == list(source.columns)
             is_titled = list(source.columns) != list(range(source.shape[1]))
             table = _table_of_frame(source, is_titled, is_square and is_titled)
-            found = edges_in_table(table, format, columns, is_titled)
+            edges = edges_in_table(table, format, columns, is_titled)
         else:
             value = source.tolist() if hasattr(source, "tolist") else source
-            found = edges_in_json(json.loads(json.dumps(value)), format, columns)
-    graph = LoadedGraph(form=found.form)
-    graph.add_nodes_from(found.names)
-    graph.add_edges_from(found.pairs)
+            edges = edges_in_json(json.loads(json.dumps(value)), format, columns)
+    graph = LoadedGraph(form=edges.form)
+    graph.add_nodes_from(edges.names)
+    graph.add_edges_from(edges.pairs)
     return graph
 
 
@@ -228,11 +228,11 @@ def _parse_json(text: str) -> Any:
 
 
 def _unique_key_dict(items: list[tuple[str, Any]]) -> dict[str, Any]:
-    found: dict[str, Any] = {}
+    members: dict[str, Any] = {}
     for key, value in items:
-        if found.setdefault(key, value) != value:
+        if members.setdefault(key, value) != value:
             raise FormatError(f"an object has the key {brief(key)} twice: merge them")
-    return found
+    return members
 
 
 def _table_of_records(records: Any) -> TextTable:
@@ -269,8 +269,8 @@ def _edges_in_file(
         return _edges_in_graph("GraphML", nx.read_graphml(io.BytesIO(data)))
     text = _decode_text(data)
     if (value := _parse_json(text)) is not None:
-        found = edges_in_json(value, form, columns)
-        return found._replace(form=f"JSON {found.form}")
+        edges = edges_in_json(value, form, columns)
+        return edges._replace(form=f"JSON {edges.form}")
     if re.search(r"(?m)^(strict\s+)?(di)?graph\b[^\[\n]*\s*\{", start):
         raise FormatError("DOT is not read: save the graph as GraphML or an edge list")
     is_pajek = re.search(r"(?m)^\*(vertices|network)\b", start)
@@ -289,7 +289,7 @@ def _parse_gexf(data: bytes) -> Any:
     if content is None:
         raise FormatError("it has no <graph> element: export the graph again")
     declared = content.iterfind("{*}attributes[@class='node']/{*}attribute")
-    titles = {one.get("id"): one.get("title") for one in declared}
+    titles = {attribute.get("id"): attribute.get("title") for attribute in declared}
     graph = Graph()
     for node in content.iterfind(".//{*}node"):
         values = node.iterfind("{*}attvalues/{*}attvalue")
@@ -319,9 +319,15 @@ def _parse_pajek(text: str) -> Any:
     if re.search(r"(?im)^\*(edges|arcs)list", text):
         raise FormatError("Pajek's *Edgeslist is not read: export *Edges instead")
     lines = [line for line in text.split("\n") if line.strip() and line[0] != "%"]
-    starts = [at for at, x in enumerate(lines) if re.match(r"(?i)\*(edges|arcs)", x)]
+    starts = [
+        index
+        for index, line in enumerate(lines)
+        if re.match(r"(?i)\*(edges|arcs)", line)
+    ]
     later = set(starts[1:])
-    return nx.parse_pajek([line for at, line in enumerate(lines) if at not in later])
+    return nx.parse_pajek(
+        [line for index, line in enumerate(lines) if index not in later]
+    )
 
 
 def _edges_in_graph(form: str, graph: Any) -> Edges:
@@ -341,8 +347,8 @@ def read_links(text: str) -> tuple[list[str], list[tuple[str, str]]]:
     >>> read_links("# measured in May\nsource,target,weight\nann,bob,3\nbob,cid,1")
     (['ann', 'bob', 'cid'], [('ann', 'bob'), ('bob', 'cid')])
     """
-    found = edges_in_text(text)
-    return found.names, found.pairs
+    edges = edges_in_text(text)
+    return edges.names, edges.pairs
 
 
 def read_trace(text: str) -> Measured:

@@ -176,13 +176,13 @@ def require_size(rows: int, cells: int) -> None:
 
 def require_distinct(names: Iterable[str], option: str) -> None:
     """Reject names that differ only like typos; `option` is the way to allow them."""
-    seen: dict[str, str] = {}
+    spellings: dict[str, str] = {}
     for name in names:
         key = unicodedata.normalize("NFKC", name).casefold().rstrip(".")
-        if len(key) > 1 and seen.setdefault(key, name) != name:
+        if len(key) > 1 and spellings.setdefault(key, name) != name:
             raise FormatError(
-                f"{seen[key]!r} and {name!r} may be the same node: spell them alike, "
-                f"or pass {option} to keep both"
+                f"{spellings[key]!r} and {name!r} may be the same node: spell them "
+                f"alike, or pass {option} to keep both"
             )
 
 
@@ -269,13 +269,19 @@ def _with_quoted_diagonal(lines: list[str]) -> list[str]:
     """Quote dashes if they form a matrix's diagonal; otherwise they are arrows."""
     dash = re.compile(r"(?<!\S)-{1,3}(?!\S)")
     data = (
-        x for x in reversed(lines) if not (COMMENT.match(x) or MARKUP_LINE.fullmatch(x))
+        line
+        for line in reversed(lines)
+        if not (COMMENT.match(line) or MARKUP_LINE.fullmatch(line))
     )
     corner = [line.split()[::-1] for line in islice(data, 3)]
-    diagonal = [words[at] for at, words in enumerate(corner) if at < len(words)]
+    diagonal = [
+        words[index] for index, words in enumerate(corner) if index < len(words)
+    ]
     if len(diagonal) < 3 or not all(map(dash.fullmatch, diagonal)):
         return lines
-    return [x if MARKUP_LINE.fullmatch(x) else dash.sub("'-'", x) for x in lines]
+    return [
+        line if MARKUP_LINE.fullmatch(line) else dash.sub("'-'", line) for line in lines
+    ]
 
 
 def _rows_and_comments(
@@ -314,10 +320,10 @@ def _cells(number: int, line: str, separator: str) -> tuple[str, ...]:
     if "#" in line or "{" in line:
         # Between separators "Room #1" is a name. Braces hold networkx's attributes.
         note = r"\s#\s\D" if separator else r"\s#"
-        found = re.finditer(
+        matches = re.finditer(
             rf"{QUOTED_PATTERN}|(?P<note>{note}|[\s,;]\{{(['\"]|\}}))", line
         )
-        note_start = next((match.start() for match in found if match["note"]), None)
+        note_start = next((match.start() for match in matches if match["note"]), None)
         line = line[:note_start]
     if line[:1] + line.rstrip(",")[-1:] in ("()", "[]") and "]:" not in line:
         line = line.rstrip(",")[1:-1]  # a printed tuple

@@ -60,24 +60,26 @@ def register(codec_class: type, layers: Layers) -> None:
 
 def _known_layers(protocol_class: Any) -> Layers | None:
     codec = protocol_class.codec
-    given = (one for kind, one in _REGISTERED.items() if isinstance(codec, kind))
-    found = next(given, None) or codec_declaration(protocol_class, "layers")
-    if found is None and isinstance(codec, MsgpackCodec):
+    registered = (
+        layers for kind, layers in _REGISTERED.items() if isinstance(codec, kind)
+    )
+    declared = next(registered, None) or codec_declaration(protocol_class, "layers")
+    if declared is None and isinstance(codec, MsgpackCodec):
         message = layers_for(protocol_class.__name__, *codec.types)
         return Layers(message, frame_of(message))
-    return Layers(found, found) if isinstance(found, type) else found
+    return Layers(declared, declared) if isinstance(declared, type) else declared
 
 
 def layers_of(protocol_class: Any) -> Layers:
     """Return a protocol's scapy layers; raise `LocalProtocolError` if it has none."""
-    if (found := _known_layers(protocol_class)) is None:
+    if (layers := _known_layers(protocol_class)) is None:
         reason = (
             f"there is no scapy layer for {type(protocol_class.codec).__name__}, which "
             f"{protocol_class.__name__} speaks: write one and name it in the class's "
             "Description(layers=...)"
         )
         raise LocalProtocolError(reason)
-    return found
+    return layers
 
 
 class Ports(set[int]):
@@ -142,7 +144,7 @@ class Binding:
         """Remove the binding from scapy; safe to call more than once."""
         for carrier, guess in self._guesses:
             carrier.payload_guess[:] = [
-                one for one in carrier.payload_guess if one is not guess
+                other for other in carrier.payload_guess if other is not guess
             ]
 
     def __enter__(self) -> Self:
@@ -232,8 +234,8 @@ def dissect(packets: Packets, index: int) -> Packet:
 
 def packet_list(packets: Packets, which: Iterable[int]) -> PacketList:
     """Return the selected packets of a capture as a scapy `PacketList`."""
-    found = [dissect(packets, index) for index in which]
-    return PacketList(found, name=packets.path.name)
+    dissected = [dissect(packets, index) for index in which]
+    return PacketList(dissected, name=packets.path.name)
 
 
 def protocol_of(note: Note) -> Any:
@@ -244,8 +246,8 @@ def protocol_of(note: Note) -> Any:
     """
     module, _, name = note.protocol.rpartition(".")
     loaded = getattr(sys.modules.get(module), "__dict__", {})  # getattr may import
-    found = named(note.protocol) or loaded.get(name)
-    return found if hasattr(found, "codec") else None
+    protocol = named(note.protocol) or loaded.get(name)
+    return protocol if hasattr(protocol, "codec") else None
 
 
 def _is_fully_dissected(packet: Packet) -> bool:
@@ -317,12 +319,14 @@ def _recognized_layers(packets: Packets, index: int) -> Layers | None:
     """Return the layers of the protocol whose messages were found in a packet."""
     reading = packets.reading
     chosen = _chosen_protocol(packets)
-    found = reading.protocols.name(index)
+    wire_name = reading.protocols.name(index)
     if chosen is not None and reading.wire is not None:
         is_segment = reading.headers.carried[index] == headers.TCP
-        if found == reading.wire.name or (is_segment and _on_stream(packets, index)):
+        if wire_name == reading.wire.name or (
+            is_segment and _on_stream(packets, index)
+        ):
             return _known_layers(chosen)
-    return _known_layers(named("kademlia")) if found == "krpc" else None
+    return _known_layers(named("kademlia")) if wire_name == "krpc" else None
 
 
 _STREAM_ENDS: weakref.WeakKeyDictionary[Messages, set[frozenset[int]]]
@@ -347,5 +351,5 @@ def _bind_capture(packets: Packets) -> Binding | None:
     chosen = _chosen_protocol(packets)
     if chosen is not None and chosen.codec is not protocol.codec:
         return None
-    ports = {parse_address(one)[1] for one in packets.note.listening}
+    ports = {parse_address(address)[1] for address in packets.note.listening}
     return bind_for_owner(packets, ports, _known_layers(protocol) or Layers(Raw, Raw))

@@ -35,7 +35,7 @@ class BitTorrent(StreamLayer):
     fields_desc = [
         fields.LenField("Length", None, fmt="!I", adjust=lambda rest: rest + 1),
         fields.ConditionalField(
-            fields.ByteEnumField("Type", 0, TYPES), lambda one: one.Length != 0
+            fields.ByteEnumField("Type", 0, TYPES), lambda packet: packet.Length != 0
         ),
     ]
 

@@ -183,7 +183,10 @@ class GnutellaQueryHit(Payload):
         fields.IPField("IPAddress", "0.0.0.0"),
         fields.LEIntField("Speed", 0),
         fields.PacketListField(
-            "ResultSet", [], GnutellaResult, count_from=lambda one: one.NumberOfHits
+            "ResultSet",
+            [],
+            GnutellaResult,
+            count_from=lambda packet: packet.NumberOfHits,
         ),
         Trailer("Trailer", b""),
         fields.XStrFixedLenField("ServentID", bytes(16), 16),

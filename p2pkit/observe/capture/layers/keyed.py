@@ -162,7 +162,7 @@ class KeyedPacket(LastLayer, Packet):
         self, fld: Any, val: Any, copy: bool = False
     ) -> Any:
         if fld.holds_packets:
-            return [bytes(one) for one in val] if fld.islist else bytes(val)
+            return [bytes(packet) for packet in val] if fld.islist else bytes(val)
         if fld.islist or fld.ismutable:
             return fld.do_copy(val) if copy else val
         return None

@@ -149,7 +149,7 @@ def layers_for(protocol_name: str, *types: type[Message]) -> type[KitMessage]:
     `protocol_name`: the name used in summaries. `*types`: its message classes; each
     becomes a packet class of the same name.
     """
-    kinds = {one.__name__: _make_layer(protocol_name, one) for one in types}
+    kinds = {kind.__name__: _make_layer(protocol_name, kind) for kind in types}
     body: dict[str, Any] = {"kinds": kinds, "name": protocol_name}
     body |= {"__module__": __name__, "__doc__": f"A message of {protocol_name}."}
     # Scapy calls only a hook defined on the class itself, not an inherited one.
@@ -167,8 +167,8 @@ def frame_of(message: type[KitMessage]) -> type[Frame]:
 
 def _make_layer(protocol_name: str, kind: type[Message]) -> type[KitMessage]:
     fields = [
-        KeyedField(_safe_name(one.encode_name), key=one.encode_name)
-        for one in msgspec.structs.fields(kind)
+        KeyedField(_safe_name(field.encode_name), key=field.encode_name)
+        for field in msgspec.structs.fields(kind)
     ]
     body: dict[str, Any] = {
         "name": f"{protocol_name} {kind.__name__}",

@@ -77,8 +77,10 @@ class ContactsField(KeyedField):
     def from_wire(self, value: Any) -> list[Packet]:
         whole = len(bytes(value)) // self.size * self.size
         starts = range(0, whole, self.size)
-        found = [self.kind(value[at : at + self.size], _internal=1) for at in starts]
-        return [*found, Raw(value[whole:])] if value[whole:] else found
+        packets = [
+            self.kind(value[start : start + self.size], _internal=1) for start in starts
+        ]
+        return [*packets, Raw(value[whole:])] if value[whole:] else packets
 
     def to_wire(self, value: list[Packet]) -> bytes:
         return b"".join(map(bytes, value))
@@ -91,10 +93,10 @@ class PeersField(KeyedField):
 
     def from_wire(self, value: Any) -> list[Packet]:
         kinds = {6: CompactPeer, 18: CompactPeer6}
-        return [kinds.get(len(one), Raw)(one) for one in value]
+        return [kinds.get(len(peer), Raw)(peer) for peer in value]
 
     def to_wire(self, value: list[Packet]) -> list[bytes]:
-        return [bytes(one) for one in value]
+        return [bytes(peer) for peer in value]
 
 
 class DictionaryField(KeyedField):
@@ -127,16 +129,16 @@ class Dictionary(KeyedPacket):
 
         Raises `RemoteProtocolError` or `ValueError` if it is anything else.
         """
-        found = bdecode(data)
-        if not isinstance(found, dict):
+        decoded = bdecode(data)
+        if not isinstance(decoded, dict):
             reason = "a bencoded value that is no dictionary is no KRPC message"
-            raise ValueError(reason)  # noqa: TRY004  # no caller's mistake: a peer's
-        return {key.decode("latin-1"): value for key, value in found.items()}, b""
+            raise ValueError(reason)  # noqa: TRY004  # a peer's error, not a caller's
+        return {key.decode("latin-1"): value for key, value in decoded.items()}, b""
 
     @classmethod
     def pack(cls, values: dict[str, Any]) -> bytes:
         """Return the dictionary in bencoding, its keys sorted."""
-        return bencode({key.encode("latin-1"): one for key, one in values.items()})
+        return bencode({key.encode("latin-1"): value for key, value in values.items()})
 
 
 class KRPCArguments(Dictionary):

@@ -65,10 +65,10 @@ class Memberlist(StreamLayer):
     def message_bytes(cls, data: bytes) -> int:
         """Return the message's length by parsing it; it has no length field."""
         try:
-            found = cls(data) if data else None
+            message = cls(data) if data else None
         except IncompleteMessage:
             return 0
-        rest = found.getlayer(Padding) if found else None
+        rest = message.getlayer(Padding) if message else None
         return len(data) - (len(rest.load) if rest else 0)
 
 
@@ -309,10 +309,10 @@ class NodeStates(PacketListField):
         """Parse the member states in order; raise `IncompleteMessage` if truncated."""
         states: list[Packet] = []
         for _ in range(pkt.Nodes or 0):
-            one = PushNodeState(s, _internal=1)
-            s = bytes(one.payload)
-            one.remove_payload()
-            states.append(one)
+            state = PushNodeState(s, _internal=1)
+            s = bytes(state.payload)
+            state.remove_payload()
+            states.append(state)
         return s, states
 
 
@@ -340,7 +340,9 @@ class MemberlistPushPull(Message):
             Value("Join"),
         ),
         NodeStates("States", [], PushNodeState),
-        UserState("UserState", b"", length_from=lambda one: one.UserStateLen or 0),
+        UserState(
+            "UserState", b"", length_from=lambda packet: packet.UserStateLen or 0
+        ),
     ]
 
     def mysummary(self) -> str:

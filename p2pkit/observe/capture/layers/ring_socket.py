@@ -76,9 +76,9 @@ class RingSocket(SuperSocket):
         """Return the next packet: its first layer, its bytes, its time."""
         if not self.has_packet():
             return None, None, None
-        found = self._waiting.popleft()
+        packet = self._waiting.popleft()
         self.received += 1
-        return Ether, found.data, EDecimal(found.at_ns) / 10**9
+        return Ether, packet.data, EDecimal(packet.at_ns) / 10**9
 
     def send(self, x: Packet) -> int:
         """Raise `OSError`: a ring socket can only receive."""
@@ -107,11 +107,11 @@ class RingSocket(SuperSocket):
     @staticmethod
     def select(sockets: Iterable[Any], remain: float | None = MAX_WAIT_S) -> list[Any]:
         """Return the sockets that have a packet, after a short wait if none has."""
-        ready = [one for one in sockets if one.has_packet()]
+        ready = [sock for sock in sockets if sock.has_packet()]
         if not ready:
             wait_s = MAX_WAIT_S if remain is None else min(max(remain, 0), MAX_WAIT_S)
             connection.wait(list(sockets), wait_s)
-            ready = [one for one in sockets if one.has_packet()]
+            ready = [sock for sock in sockets if sock.has_packet()]
         return ready
 
     def has_packet(self) -> bool:

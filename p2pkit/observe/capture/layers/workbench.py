@@ -246,8 +246,8 @@ class CraftedSocket(RingSocket):
 
     def recv(self, x: int = 0, **options: Any) -> Packet | None:
         """Return the next packet, from its IP header on, as it was sent."""
-        found = super().recv(x, **options)
-        return found.payload if found is not None else None
+        frame = super().recv(x, **options)
+        return frame.payload if frame is not None else None
 
     def close(self) -> None:
         self._sender.close()
@@ -293,8 +293,12 @@ def datagram(protocol_class: Any, source: Address, to: Address, data: bytes) -> 
 
 def _expand(packets: Packet | Iterable[Packet]) -> list[Packet]:
     """Expand packet templates, whose fields may hold a list or a subnet."""
-    given = [packets] if isinstance(packets, Packet) else packets
-    expanded = list(islice((one for some in given for one in some), MAX_CRAFTED + 1))
+    templates = [packets] if isinstance(packets, Packet) else packets
+    expanded = list(
+        islice(
+            (packet for template in templates for packet in template), MAX_CRAFTED + 1
+        )
+    )
     if len(expanded) > MAX_CRAFTED:
         reason = (
             f"these are more than {MAX_CRAFTED:,} packets, which is what one call "

@@ -42,22 +42,28 @@ def types(payload: ByteSlices) -> Types:
     >>> found.name(0), found.name(1)
     ('Ping', 'Greeting')
     """
-    found = Types.unknown(len(payload), dict.fromkeys((*KINDS.values(), OTHER)))
+    message_types = Types.unknown(len(payload), dict.fromkeys((*KINDS.values(), OTHER)))
     # A message is shorter than 2 ** 24 bytes, so the last byte of its length is zero.
     has_header = (payload.length >= HEADER_BYTES) & (payload.byte(22) == 0)
-    codes = np.full(256, found.code(OTHER), np.int64)
+    codes = np.full(256, message_types.code(OTHER), np.int64)
     for kind, name in KINDS.items():
-        codes[kind] = found.code(name)
+        codes[kind] = message_types.code(name)
     codes[ROUTES] = UNKNOWN
     kinds = payload.byte(16)
-    found.codes[:] = np.where(has_header, codes[kinds], UNKNOWN)
+    message_types.codes[:] = np.where(has_header, codes[kinds], UNKNOWN)
     for variant, name in enumerate(ROUTE_NAMES):
         is_route = has_header & (kinds == ROUTES) & (payload.length > HEADER_BYTES)
-        found.codes[is_route & (payload.byte(23) == variant)] = found.code(name)
-    found.codes[~has_header & payload.starts_with(b"GNUTELLA")] = found.code(GREETING)
+        message_types.codes[is_route & (payload.byte(23) == variant)] = (
+            message_types.code(name)
+        )
+    message_types.codes[~has_header & payload.starts_with(b"GNUTELLA")] = (
+        message_types.code(GREETING)
+    )
     for begin in HTTP_PREFIXES:
-        found.codes[~has_header & payload.starts_with(begin)] = found.code(HTTP)
-    return found
+        message_types.codes[~has_header & payload.starts_with(begin)] = (
+            message_types.code(HTTP)
+        )
+    return message_types
 
 
 WIRE = Wire("gnutella", look=types, mark=detect, opening=b"GNUTELLA/0.6 200 OK\r\n\r\n")

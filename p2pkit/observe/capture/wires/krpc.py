@@ -41,11 +41,11 @@ def detect(payload: ByteSlices) -> Mask:
     """Return a mask of the payloads that may be KRPC."""
     kind = payload.byte(payload.length - 2)
     is_kind = (kind == ord("q")) | (kind == ord("r")) | (kind == ord("e"))
-    found: Mask = payload.starts_with(b"d") & is_kind
-    where = np.flatnonzero(found)
+    is_krpc: Mask = payload.starts_with(b"d") & is_kind
+    where = np.flatnonzero(is_krpc)
     some = payload[where]
-    found[where] = some.has(some.length - 7, b"1:y1:") & some.ends_with(b"e")
-    return found
+    is_krpc[where] = some.has(some.length - 7, b"1:y1:") & some.ends_with(b"e")
+    return is_krpc
 
 
 def types(payload: ByteSlices) -> Types:
@@ -57,14 +57,14 @@ def types(payload: ByteSlices) -> Types:
     >>> types(ByteSlices.of([ping, b"spam"])).codes.tolist(), NAMES[1]
     ([1, -1], 'Ping')
     """
-    found = Types.unknown(len(payload), NAMES)
+    message_types = Types.unknown(len(payload), NAMES)
     kind = np.where(detect(payload), payload.byte(payload.length - 2), 0)
-    found.codes[kind == ord("r")] = NAMES.index(REPLY)
-    found.codes[kind == ord("e")] = NAMES.index(ERROR)
+    message_types.codes[kind == ord("r")] = NAMES.index(REPLY)
+    message_types.codes[kind == ord("e")] = NAMES.index(ERROR)
     asked = np.flatnonzero(kind == ord("q"))
     queries = payload[asked]
-    found.codes[asked] = _methods(queries, _tids(queries)[0])
-    return found
+    message_types.codes[asked] = _methods(queries, _tids(queries)[0])
+    return message_types
 
 
 def _methods(queries: ByteSlices, end: Ints) -> Ints:
@@ -93,8 +93,8 @@ def _tids(payload: ByteSlices) -> tuple[Ints, Ints]:
         if not len(left):
             break
         key = b"1:t%d:" % size
-        at = end[left] - size - len(key)
-        mine = left[payload[left].has(at, key)]
+        offset = end[left] - size - len(key)
+        mine = left[payload[left].has(offset, key)]
         begin[mine] = end[mine] - size - len(key)
         length[mine] = size
     return begin, length
@@ -123,10 +123,10 @@ def match_queries(key: NDArray[np.uint64], is_answer: Mask) -> Ints:
     places = np.arange(len(order))
     last = np.maximum.accumulate(np.where(is_answer[order], -1, places))
     fits = (last >= 0) & (key[order[last]] == key[order]) & is_answer[order]
-    found = np.full(len(key), -1, np.int64)
-    found[order[fits]] = order[last[fits]]
-    found[key == 0] = -1
-    return found
+    query_indices = np.full(len(key), -1, np.int64)
+    query_indices[order[fits]] = order[last[fits]]
+    query_indices[key == 0] = -1
+    return query_indices
 
 
 def _mix_tids(payload: ByteSlices, key: NDArray[np.uint64]) -> Mask:

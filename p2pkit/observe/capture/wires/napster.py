@@ -10,13 +10,15 @@ from p2pkit.protocols.central_index.messages import MESSAGE_SPECS
 
 def types(payload: ByteSlices) -> Types:
     """Return the type of each message."""
-    found = Types.unknown(len(payload), [kind.__name__ for kind, *_ in MESSAGE_SPECS])
+    message_types = Types.unknown(
+        len(payload), [kind.__name__ for kind, *_ in MESSAGE_SPECS]
+    )
     codes = np.full(1 << 16, UNKNOWN, np.int64)
     for code, (_, number, *_) in enumerate(MESSAGE_SPECS):
         codes[number] = code
     numbers = payload.byte(0).astype(np.int64) | payload.byte(1).astype(np.int64) << 8
-    found.codes[:] = np.where(payload.length >= 2, codes[numbers], UNKNOWN)
-    return found
+    message_types.codes[:] = np.where(payload.length >= 2, codes[numbers], UNKNOWN)
+    return message_types
 
 
 WIRE = Wire("napster", look=types)

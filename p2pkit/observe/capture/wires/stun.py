@@ -16,12 +16,14 @@ def types(payload: ByteSlices) -> Types:
     >>> types(ByteSlices.of([bytes.fromhex("011300002112a442") + bytes(12)])).name(0)
     'Allocate'
     """
-    found = Types.unknown(len(payload))
+    message_types = Types.unknown(len(payload))
     is_stun = (payload.byte(0) < 2) & payload.has(np.full(len(payload), 4), COOKIE)
     numbers = payload.byte(1) & 0xEF  # mask out the class bit
     for number, method in METHODS.items():
-        found.codes[is_stun & (numbers == number)] = found.code(method.__name__)
-    return found
+        message_types.codes[is_stun & (numbers == number)] = message_types.code(
+            method.__name__
+        )
+    return message_types
 
 
 WIRE = Wire("stun", look=types)

@@ -82,29 +82,29 @@ def types(payload: ByteSlices) -> Types:
     >>> types(ByteSlices.of([one, b"spam"])).name(0)
     'Tell'
     """
-    at, inside, length = _names(payload)
-    found = Types.unknown(len(payload))
+    offset, inside, length = _names(payload)
+    message_types = Types.unknown(len(payload))
     some = np.flatnonzero(inside)
-    names = payload[some].texts(at[some], length[some], MAX_NAME_BYTES)
+    names = payload[some].texts(offset[some], length[some], MAX_NAME_BYTES)
     unique, codes = np.unique(names, return_inverse=True)
     texts = [name.decode(errors="replace") for name in unique.tolist()]
-    found.put(some, Types(codes.astype(np.int64), texts))
-    return found
+    message_types.put(some, Types(codes.astype(np.int64), texts))
+    return message_types
 
 
 def _names(payload: ByteSlices) -> tuple[Ints, Mask, Ints]:
-    """Return each message's class name offset, whether it has one, and its length."""
+    """Return the offset, the presence and the length of each message's class name."""
     first = payload.byte(0)
     is_map = (first >= 0x80) & (first <= 0x8F)
-    at = np.where(first == 0xDE, 3, 1)  # a map of 16 entries or more
+    offset = np.where(first == 0xDE, 3, 1)  # a map of 16 entries or more
     is_map |= first == 0xDE
-    inside = np.asarray(is_map & payload.has(at, TYPE_KEY))
-    at = at + len(TYPE_KEY)
-    head = payload.byte(at).astype(np.int64)
+    inside = np.asarray(is_map & payload.has(offset, TYPE_KEY))
+    offset = offset + len(TYPE_KEY)
+    head = payload.byte(offset).astype(np.int64)
     is_short = (head >= FIXSTR) & (head < FIXSTR + 32)
     is_long = head == STR_8
     length = np.where(is_short, head - FIXSTR, 0)
-    length = np.where(is_long, payload.byte(at + 1), length)
-    at = at + np.where(is_long, 2, 1)
-    inside &= (is_short | is_long) & (length > 0) & (at + length <= payload.length)
-    return at, inside, np.where(inside, length, UNKNOWN)
+    length = np.where(is_long, payload.byte(offset + 1), length)
+    offset = offset + np.where(is_long, 2, 1)
+    inside &= (is_short | is_long) & (length > 0) & (offset + length <= payload.length)
+    return offset, inside, np.where(inside, length, UNKNOWN)

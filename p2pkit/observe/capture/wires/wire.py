@@ -57,10 +57,12 @@ class Wire:
 
     def types(self, payload: ByteSlices) -> Types:
         """Return the type of each message, or `MALFORMED`."""
-        found = self.look(payload) if self.look else Types.unknown(len(payload))
-        for index in np.flatnonzero(found.is_unknown):
-            found.codes[index] = found.code(self.decoded(payload.piece(int(index))))
-        return found
+        message_types = self.look(payload) if self.look else Types.unknown(len(payload))
+        for index in np.flatnonzero(message_types.is_unknown):
+            message_types.codes[index] = message_types.code(
+                self.decoded(payload.piece(int(index)))
+            )
+        return message_types
 
     def is_message(self, data: bytes) -> bool:
         """Return whether `data` decodes as one complete message."""
@@ -93,19 +95,19 @@ def wire_of(protocol: type[Any] | str) -> Wire:
     if kind is None:
         return replace(MSGPACK, framing=LengthPrefix())
     usual = MSGPACK if type(kind.codec) is MsgpackCodec else Wire(kind.__name__.lower())
-    seen: Wire = codec_declaration(kind, "wire") or usual
-    framing = None if kind.carrier == "datagram" else seen.framing or framing_of(kind)
+    wire: Wire = codec_declaration(kind, "wire") or usual
+    framing = None if kind.carrier == "datagram" else wire.framing or framing_of(kind)
     has_datagrams = kind.carrier != "stream"
-    return replace(seen, codec=kind.codec, framing=framing, has_datagrams=has_datagrams)
+    return replace(wire, codec=kind.codec, framing=framing, has_datagrams=has_datagrams)
 
 
 def guess(payload: ByteSlices) -> list[tuple[Wire, Ints]]:
     """Return each wire format detected in `payload`, with its datagrams' indices."""
-    found = []
+    detected = []
     left = np.arange(len(payload))
     for wire in (wire_of("kademlia"), wire_of("")):  # recognizable in any capture
         assert wire.mark is not None
         is_mine = wire.mark(payload[left])
-        found.append((wire, left[is_mine]))
+        detected.append((wire, left[is_mine]))
         left = left[~is_mine]
-    return found
+    return detected
