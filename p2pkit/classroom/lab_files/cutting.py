@@ -30,14 +30,14 @@ def changes(course: Course, slug: str) -> list[str]:
     """Describe how a source differs from its lab's package; empty if it does not."""
     points = {check.id: check.points for check in course.lab(slug)}
     whole = find(slug)
-    found = [
+    differences = [
         f"check {check.id} is worth {points[check.id]:g}, not {check.points:g}"
         for check in whole
         if points.get(check.id, check.points) != check.points
     ]
     if dropped := [check.id for check in whole if check.id not in points]:
-        found.append(f"it has no check {', '.join(dropped)}")
-    return found
+        differences.append(f"it has no check {', '.join(dropped)}")
+    return differences
 
 
 def stale_texts(course: Course, slug: str) -> Iterator[str]:
@@ -106,7 +106,7 @@ def _exported_names(module: str) -> Iterable[str]:
 
 def _global_names(scope: SymbolTable) -> set[str]:
     """Return the global names that a scope uses, or one inside it."""
-    names = {one.get_name() for one in scope.get_symbols() if one.is_global()}
+    names = {symbol.get_name() for symbol in scope.get_symbols() if symbol.is_global()}
     return names.union(*map(_global_names, scope.get_children()))
 
 

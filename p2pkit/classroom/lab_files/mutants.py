@@ -64,21 +64,25 @@ class Mutant:
 
 def mutants_of(source: Any) -> Iterator[Mutant]:
     """Yield the mutants of all functions in a source notebook's solution regions."""
-    seen = Counter[str]()
+    name_counts = Counter[str]()
     for cell, mark in marked(source):
         if not mark.solution or cell.cell_type != "code" or _has_answer(cell.source):
             continue
         tree = ast.parse(cell.source)
         regions = _classify_lines(cell.source, "SOLUTION")
-        lines = {number for number, (_, at) in enumerate(regions, 1) if at == "inside"}
+        lines = {
+            number
+            for number, (_, region) in enumerate(regions, 1)
+            if region == "inside"
+        }
         for where, function in _functions(tree):
             for old, new in _mutations(function):
                 if getattr(old, "lineno", 0) not in lines:
                     continue
                 name = f"{where}: {_short_source(old)} -> {_short_source(new)}"
-                seen[name] += 1
+                name_counts[name] += 1
                 yield Mutant(
-                    name if seen[name] == 1 else f"{name} ({seen[name]})",
+                    name if name_counts[name] == 1 else f"{name} ({name_counts[name]})",
                     mark.grade_id,
                     ast.unparse(_replace_node(tree, old, new)),
                     where.partition(".")[0],
@@ -119,13 +123,16 @@ def _variants(node: ast.AST) -> Sequence[ast.AST]:
     match node:
         case ast.Compare(ops=ops):
             return [
-                _copy_with(node, ops=[*ops[:at], other(), *ops[at + 1 :]])
-                for at, op in enumerate(ops)
+                _copy_with(node, ops=[*ops[:index], other(), *ops[index + 1 :]])
+                for index, op in enumerate(ops)
                 for other in COMPARISONS[type(op)]
             ]
         case ast.BoolOp(values=values):
-            shorter = ([x for x in values if x is not y] for y in values)
-            return [_copy_with(node, values=one) for one in shorter]
+            shorter = (
+                [operand for operand in values if operand is not dropped]
+                for dropped in values
+            )
+            return [_copy_with(node, values=operands) for operands in shorter]
         case ast.BinOp(op=op) | ast.AugAssign(op=op) if type(op) in OPERATORS:
             return [_copy_with(node, op=OPERATORS[type(op)]())]
         case ast.UnaryOp(operand=operand):
@@ -156,10 +163,12 @@ def _replace_node(node: Any, old: ast.AST, new: ast.AST) -> Any:
     if node is old:
         return new
     if isinstance(node, list):
-        return [_replace_node(one, old, new) for one in node]
+        return [_replace_node(child, old, new) for child in node]
     if not isinstance(node, ast.AST):
         return node
-    fields = {name: _replace_node(one, old, new) for name, one in ast.iter_fields(node)}
+    fields = {
+        name: _replace_node(child, old, new) for name, child in ast.iter_fields(node)
+    }
     return _copy_with(node, **fields)
 
 
@@ -212,9 +221,15 @@ def survivors(
 
     Raises `LabError` if the unchanged solution fails a case that a mutant failed.
     """
-    cells = {x.grade_id: x.source for x in export(source) if not _has_answer(x.source)}
+    cells = {
+        piece.grade_id: piece.source
+        for piece in export(source)
+        if not _has_answer(piece.source)
+    }
     named = {name for check in lab for name in check.names}
-    todo = [(one, case) for kind in KINDS for one, case in cases if one.kind == kind]
+    todo = [
+        (check, case) for kind in KINDS for check, case in cases if check.kind == kind
+    ]
 
     def passes(subject: LocalSubject, number: int) -> bool:
         check, case = todo[number]

@@ -89,7 +89,11 @@ def new_lab(course: Course, name: str) -> Path:
         )
         raise LabError(reason)
     taken = [*slugs(), *course.slugs]
-    numbers = [int(found[1]) for one in taken if (found := re.match(r"lab(\d+)", one))]
+    numbers = [
+        int(prefix[1])
+        for existing in taken
+        if (prefix := re.match(r"lab(\d+)", existing))
+    ]
     slug = name if match[1] else f"lab{max(numbers, default=0) + 1}_{name}"
     folder = course.source_path(slug).parent
     if slug in taken or folder.exists():

@@ -218,9 +218,9 @@ def _release(cell: Any, student: str, ticket: str) -> None:
     cell.metadata.pop("execution", None)
     mark = mark_of(cell)
     if mark is None:
-        if found := _TEACHERS_ONLY.search(cell.source):
+        if marker := _TEACHERS_ONLY.search(cell.source):
             reason = (
-                f"a cell with {found[0]} has no metadata of nbgrader, so students "
+                f"a cell with {marker[0]} has no metadata of nbgrader, so students "
                 f"would get all of it: {cell.source[:60]!r}"
             )
             raise LabError(reason)
@@ -231,13 +231,17 @@ def _release(cell: Any, student: str, ticket: str) -> None:
     is_code = cell.cell_type == "code"
     if GIVEN_TAG in cell.metadata.get("tags", ()) and not mark.grade:
         lines = _classify_lines(without_hidden(text), SOLUTION)
-        source = "\n".join(line for line, at in lines if at in ("inside", "outside"))
+        source = "\n".join(
+            line for line, region in lines if region in ("inside", "outside")
+        )
     elif mark.solution and f"{BEGIN} {SOLUTION}" not in text:  # all of it is the answer
         if not (is_code and _PLACEHOLDER.fullmatch(source)):
             stub = STUB_COMMENT if is_code else "YOUR ANSWER HERE"
             source = "" if mark.is_written else stub
     elif mark.solution and not is_code:
-        source = "\n".join(it for it in source.split("\n") if it.strip() not in STUB)
+        source = "\n".join(
+            line for line in source.split("\n") if line.strip() not in STUB
+        )
     if "lab.hidden(" in source:
         reason = (
             f"cell {mark.grade_id} has a hidden case outside of ### {BEGIN} {HIDDEN}"
@@ -313,7 +317,7 @@ def without_solutions(source: str) -> str:
         if region == "begins":
             indent = line[: len(line) - len(line.lstrip())]
             stub = STUB if indent else STUB[:1]
-            lines += [indent + one for one in stub]
+            lines += [indent + stub_line for stub_line in stub]
         elif region == "outside":
             lines.append(line)
     return "\n".join(lines)
@@ -335,7 +339,10 @@ def hidden_cases(source: str) -> list[HiddenCase]:
     Raises `LabError` if a hidden region holds anything else, or an argument is not a
     literal.
     """
-    return [_parse_case(one) for one in ast.parse(_text(source, "inside", HIDDEN)).body]
+    return [
+        _parse_case(statement)
+        for statement in ast.parse(_text(source, "inside", HIDDEN)).body
+    ]
 
 
 def check_ids(source: str) -> list[str]:
@@ -350,18 +357,20 @@ def check_ids(source: str) -> list[str]:
         tree = ast.parse(source)
     except SyntaxError:
         return []
-    calls = (one for one in ast.walk(tree) if isinstance(one, ast.Call))
+    calls = (node for node in ast.walk(tree) if isinstance(node, ast.Call))
     ids = (call.args[0] for call in calls if _is_call_of(call, "check"))
-    return [str(one.value) for one in ids if isinstance(one, ast.Constant)]
+    return [str(node.value) for node in ids if isinstance(node, ast.Constant)]
 
 
 def _parse_case(statement: ast.stmt) -> HiddenCase:
     match statement:
         case ast.Expr(value=ast.Call(args=[ast.Constant(value=str(check_id))]) as call):
             with suppress(ValueError):
-                given = ((str(k.arg), ast.literal_eval(k.value)) for k in call.keywords)
+                keywords = (
+                    (str(k.arg), ast.literal_eval(k.value)) for k in call.keywords
+                )
                 if _is_call_of(call, "hidden"):
-                    return HiddenCase(check_id, dict(given))
+                    return HiddenCase(check_id, dict(keywords))
     reason = (
         "a hidden region holds calls of lab.hidden alone, with literal values, not "
         f"{ast.unparse(statement)}"
@@ -378,7 +387,9 @@ def _is_call_of(call: ast.Call, verb: str) -> bool:
 
 def _text(source: str, where: str, what: str) -> str:
     """Return the lines that are inside, or outside, the regions of one kind."""
-    return "\n".join(line for line, at in _classify_lines(source, what) if at == where)
+    return "\n".join(
+        line for line, region in _classify_lines(source, what) if region == where
+    )
 
 
 def _classify_lines(source: str, what: str) -> Iterator[tuple[str, str]]:
@@ -454,15 +465,15 @@ class Mark(msgspec.Struct, frozen=True):
 
     def metadata(self) -> dict[str, Any]:
         """Return these grading attributes as nbgrader's cell metadata."""
-        found: dict[str, Any] = {
+        metadata: dict[str, Any] = {
             "grade": self.grade, "grade_id": self.grade_id, "locked": self.locked,
             "schema_version": SCHEMA_VERSION, "solution": self.solution, "task": False,
         }  # fmt: skip
         if self.grade:
-            found["points"] = self.points
+            metadata["points"] = self.points
         if self.checksum:
-            found["checksum"] = self.checksum
-        return found
+            metadata["checksum"] = self.checksum
+        return metadata
 
 
 def mark_of(cell: Mapping[str, Any]) -> Mark | None:
@@ -515,7 +526,7 @@ def _state_points(source: Any, whole: Lab, points: Mapping[str, float]) -> None:
     call = f".with_points({json.dumps(points)})"
     for cell, _ in marked(source):
         text = POINTS_CALL.sub("", cell.source)
-        cell.source = OPEN_CALL.sub(lambda found: found[0] + call, text)
+        cell.source = OPEN_CALL.sub(lambda match: match[0] + call, text)
     total = sum(mark.points for _, mark in marked(source) if mark.grade)
     opening = source.cells[0]
     stated = rf"\b{whole.points:g}(?= points\b)"
@@ -572,9 +583,9 @@ def code_cell_of(grade_id: str, source: str) -> Piece:
     except (SyntaxError, ValueError, RecursionError, MemoryError) as error:
         where = getattr(error, "lineno", None)
         line = f" in line {where}" if where else ""
-        said = getattr(error, "msg", None) or str(error)
+        message = getattr(error, "msg", None) or str(error)
         whose = grade_id if grade_id.startswith("cell ") else f"cell {grade_id}"
-        return Piece(grade_id, "", f"{whose} is not Python{line}: {said}")
+        return Piece(grade_id, "", f"{whose} is not Python{line}: {message}")
     return Piece(grade_id, text)
 
 
@@ -582,7 +593,7 @@ def _limit_nesting(tree: ast.AST) -> None:
     """Raise `RecursionError` if code is nested too deeply."""
     level = [tree]
     for _ in range(MAX_NESTING):
-        level = [part for one in level for part in ast.iter_child_nodes(one)]
+        level = [part for node in level for part in ast.iter_child_nodes(node)]
         if not level:
             return
     reason = f"it is nested more than {MAX_NESTING:,} deep"
@@ -597,15 +608,15 @@ def names_in(source: str) -> set[str]:
     >>> sorted(names_in("class Push: pass\na = b = 1"))
     ['Push', 'a', 'b']
     """
-    found: set[str] = set()
+    defined: set[str] = set()
     for statement in ast.parse(source).body:
         match statement:
             case ast.ClassDef() | ast.FunctionDef() | ast.AsyncFunctionDef():
-                found.add(statement.name)
+                defined.add(statement.name)
             case ast.Assign(targets=targets):
                 names = (n for target in targets for n in ast.walk(target))
-                found |= {name.id for name in names if isinstance(name, ast.Name)}
-    return found
+                defined |= {name.id for name in names if isinstance(name, ast.Name)}
+    return defined
 
 
 def module_text(pieces: Iterable[Piece]) -> str:
@@ -664,7 +675,9 @@ class Course:
     @property
     def slugs(self) -> list[str]:
         """The names of the course's labs, in order."""
-        names = in_order(one.name for one in (self.root / SOURCE_DIR).glob("lab*"))
+        names = in_order(
+            folder.name for folder in (self.root / SOURCE_DIR).glob("lab*")
+        )
         return [name for name in names if self.source_path(name).is_file()]
 
     def require_labs(self) -> list[str]:

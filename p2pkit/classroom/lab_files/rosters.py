@@ -114,7 +114,9 @@ class Roster(NamedTuple):
     def cell(self, student: Student, headings: frozenset[str]) -> str:
         """Return a student's value in the first column with a given heading, or ""."""
         cells = zip(self.headings, student.row, strict=False)
-        return next((cell for one, cell in cells if plain_word(one) in headings), "")
+        return next(
+            (cell for heading, cell in cells if plain_word(heading) in headings), ""
+        )
 
     @property
     def ids(self) -> list[str]:
@@ -132,12 +134,14 @@ def roster_in(path: Path, column: str = "") -> Roster:
     readings = [rows for rows in readings if any(map(any, rows))]
     if not readings:
         raise _empty_error(path)
-    tables = [found for rows in readings if (found := _table(rows, column))]
+    tables = [table for rows in readings if (table := _table(rows, column))]
     if not tables:
         return _from_id_list(path, readings, column)
     # The right separator is the one that splits the headings into the most columns.
-    rows, at = max(tables, key=lambda one: len(one[0][one[1]]))
-    roster = _roster(path, rows, at, _id_column(path, rows, at, column))
+    rows, heading_row = max(tables, key=lambda table: len(table[0][table[1]]))
+    roster = _roster(
+        path, rows, heading_row, _id_column(path, rows, heading_row, column)
+    )
     if not encoding:
         return roster
     note = f"{path} was read as {encoding}; if names look wrong, save it as UTF-8"
@@ -154,12 +158,12 @@ def is_list_without(path: Path, heading: str) -> bool:
 def participant_in(roster: Roster, student: Student) -> str:
     """Return a student's number in Moodle's worksheet; empty for any other table."""
     cells = enumerate(zip(roster.headings, student.row, strict=False))
-    found = (
+    matches = (
         PARTICIPANT.fullmatch(cell)
-        for at, (heading, cell) in cells
-        if at == 0 or plain_word(heading) in ("identifier", "id")
+        for index, (heading, cell) in cells
+        if index == 0 or plain_word(heading) in ("identifier", "id")
     )
-    return next((one[1] for one in found if one), "")
+    return next((match[1] for match in matches if match), "")
 
 
 def _table(rows: Rows, column: str) -> tuple[Rows, int] | None:
@@ -167,7 +171,7 @@ def _table(rows: Rows, column: str) -> tuple[Rows, int] | None:
     known = ID_HEADINGS | OTHER_HEADINGS | ROLE_HEADINGS
     choices = [{plain_word(column)}] if column else [ID_HEADINGS, {"student"}]
     for wanted in choices:
-        for at, row in enumerate(rows[:MAX_TITLE_ROWS]):
+        for index, row in enumerate(rows[:MAX_TITLE_ROWS]):
             if not wanted & {plain_word(cell) for cell in row}:
                 continue
             # "Student" may be a value of the column Role, below the real headings.
@@ -177,10 +181,10 @@ def _table(rows: Rows, column: str) -> tuple[Rows, int] | None:
                     (not column and wanted != ID_HEADINGS)
                     or sum(plain_word(cell) in known for cell in above) > 1
                 )
-                for above in rows[:at]
+                for above in rows[:index]
             )
             if not is_data:
-                return rows, at
+                return rows, index
     return None
 
 
@@ -231,7 +235,7 @@ def _filled(columns: Iterable[int], rows: Rows) -> list[int]:
 
 def _roster(path: Path, rows: Rows, at: int, column: int) -> Roster:
     """Return the roster of the students in the rows below the headings."""
-    found: list[tuple[int, Student]] = []
+    numbered: list[tuple[int, Student]] = []
     notes = []
     skipped = []
     headings = rows[at]
@@ -242,13 +246,13 @@ def _roster(path: Path, rows: Rows, at: int, column: int) -> Roster:
         missing = "" if name else f"it has no {headings[column]}"
         why = _why_skipped(row, headings) or missing
         if not why:
-            found.append((number, Student(name, tuple(row))))
+            numbered.append((number, Student(name, tuple(row))))
         elif any(row):
             skipped.append(tuple(row))
             if plain_word(row[0]) != "pointspossible":  # in every gradebook of Canvas
                 text = " ".join(filter(None, row))[:60]
                 notes.append(f"{path}: skipped row {number}, since {why}: {text}")
-    students = _deduplicate(path, found)
+    students = _deduplicate(path, numbered)
     return Roster(students, tuple(headings), column, tuple(notes), tuple(skipped))
 
 
@@ -262,7 +266,7 @@ def _why_skipped(row: Sequence[str], headings: Sequence[str]) -> str:
         return "it repeats the headings"
     if SUMMARY_ROW.fullmatch(filled[0]) and (
         len(filled) < sum(map(bool, headings))
-        or not any(one.isalpha() for cell in filled[1:] for one in cell)
+        or not any(char.isalpha() for cell in filled[1:] for char in cell)
         or words[0] == "pointspossible"
     ):
         return "it is a summary"
@@ -289,11 +293,15 @@ def _from_id_list(path: Path, readings: Sequence[Rows], column: str) -> Roster:
     if column or max(sum(map(bool, row)) for row in rows) > 1:
         raise LabError(_no_column_error(path, first, column))
     cells = enumerate((next(filter(None, row), "") for row in rows), start=1)
-    found = [(n, Student(x)) for n, x in cells if x and not SUMMARY_ROW.fullmatch(x)]
-    if not found:
+    numbered = [
+        (n, Student(cell))
+        for n, cell in cells
+        if cell and not SUMMARY_ROW.fullmatch(cell)
+    ]
+    if not numbered:
         raise _empty_error(path)
-    _require_no_heading(path, [one.id for _, one in found])
-    return Roster(_deduplicate(path, found))
+    _require_no_heading(path, [student.id for _, student in numbered])
+    return Roster(_deduplicate(path, numbered))
 
 
 def _require_no_heading(path: Path, ids: Sequence[str]) -> None:
@@ -310,7 +318,7 @@ def _require_no_heading(path: Path, ids: Sequence[str]) -> None:
 
 
 def _has_digit(text: str) -> bool:
-    return any(one.isdigit() for one in text)
+    return any(char.isdigit() for char in text)
 
 
 def _deduplicate(
@@ -318,19 +326,19 @@ def _deduplicate(
 ) -> tuple[Student, ...]:
     """Return the students without repeats; refuse invalid and conflicting ids."""
     known: dict[str, tuple[int, Student]] = {}
-    for number, one in found:
-        _require_id(path, number, one.id)
-        before, other = known.setdefault(one.id.casefold(), (number, one))
-        if other.id != one.id and _other_cells(other) != _other_cells(one):
+    for number, student in found:
+        _require_id(path, number, student.id)
+        before, other = known.setdefault(student.id.casefold(), (number, student))
+        if other.id != student.id and _other_cells(other) != _other_cells(student):
             reason = (
-                f"{path} has {other.id} in row {before} and {one.id} in row {number}: "
-                "ids that differ only in case share a folder on many systems; spell "
-                "them alike, or change one"
+                f"{path} has {other.id} in row {before} and {student.id} in row "
+                f"{number}: ids that differ only in case share a folder on many "
+                "systems; spell them alike, or change one"
             )
             raise LabError(reason)
     if not known:
         raise _empty_error(path)
-    return tuple(one for _, one in known.values())
+    return tuple(student for _, student in known.values())
 
 
 def _other_cells(one: Student) -> list[str]:

@@ -69,8 +69,8 @@ def similar(
     >>> [(pair.one, pair.other) for pair in similar(own)]
     [('ada', 'bob')]
     """
-    given = token_runs(stub)
-    runs = {student: token_runs(text) - given for student, text in sources.items()}
+    stub_runs = token_runs(stub)
+    runs = {student: token_runs(text) - stub_runs for student, text in sources.items()}
     counts = Counter(run for mine in runs.values() for run in mine)
     most = max(2, COMMON_SHARE * len(runs))  # so nothing is common below 3 students
     common = {run for run, count in counts.items() if count > most}
@@ -80,15 +80,15 @@ def similar(
         for a, b in combinations(sorted(own), 2)
         if (fewer := min(len(own[a]), len(own[b]))) >= MIN_RUNS
     ]
-    found = [pair for pair in pairs if pair.share >= least]
-    return sorted(found, key=lambda pair: (-pair.share, pair.one, pair.other))
+    alike = [pair for pair in pairs if pair.share >= least]
+    return sorted(alike, key=lambda pair: (-pair.share, pair.one, pair.other))
 
 
 def shared_lines(source: str, other: str, stub: str = "") -> set[int]:
     """Return the lines, by number, whose k-grams are in `other` but not the stub."""
     shared = token_runs(other) - token_runs(stub)
     words, lines = _tokens(source)
-    spans = (slice(at, at + RUN_TOKENS) for at in range(len(words)))
+    spans = (slice(start, start + RUN_TOKENS) for start in range(len(words)))
     return {line for run in spans if tuple(words[run]) in shared for line in lines[run]}
 
 
@@ -96,7 +96,8 @@ def token_runs(source: str) -> frozenset[tuple[str, ...]]:
     """Return the token k-grams of source code; empty if it is not Python."""
     words, _ = _tokens(source)
     return frozenset(
-        tuple(words[at : at + RUN_TOKENS]) for at in range(len(words) - RUN_TOKENS + 1)
+        tuple(words[start : start + RUN_TOKENS])
+        for start in range(len(words) - RUN_TOKENS + 1)
     )
 
 

@@ -98,7 +98,9 @@ def _code_page(data: bytes) -> str:
 
     Statistical detection fails on a few names, so it is used only for other scripts.
     """
-    words = {x for x in re.findall(rb"[A-Za-z\x80-\xff]+", data) if not x.isascii()}
+    words = {
+        word for word in re.findall(rb"[A-Za-z\x80-\xff]+", data) if not word.isascii()
+    }
 
     def plausible(page: str) -> int:
         texts = (word.decode(page, "replace") for word in words)
@@ -108,18 +110,18 @@ def _code_page(data: bytes) -> str:
     if 2 * plausible(best) > len(words):
         return best
     detector = load("charset_normalizer", "notebook")
-    found = detector.from_bytes(data, cp_isolation=CODE_PAGES).best()
-    return best if found is None else str(found.encoding)
+    guess = detector.from_bytes(data, cp_isolation=CODE_PAGES).best()
+    return best if guess is None else str(guess.encoding)
 
 
 def _is_word(text: str, alphabets: str) -> bool:
     for word in re.split("[\xa0\u2019\u2013\xb0]", text):  # also between French words
-        special = {*"".join(one for one in word if not one.isascii()).lower()}
+        special = {*"".join(char for char in word if not char.isascii()).lower()}
         is_latin = len(word) < 3 or any(map(str.isascii, word))
         has_case = word.isupper() or not any(
-            one.isupper() for one in word[1:] if not one.isascii()
+            char.isupper() for char in word[1:] if not char.isascii()
         )
-        in_alphabet = any(special <= {*one} for one in alphabets.split())
+        in_alphabet = any(special <= {*alphabet} for alphabet in alphabets.split())
         if not (is_latin and has_case and in_alphabet):
             return False
     return True
@@ -134,7 +136,7 @@ def plain_word(text: str) -> str:
     ('ndetudiant', 'idnummer')
     """
     apart = unicodedata.normalize("NFKD", text.casefold())
-    return "".join(one for one in apart if one.isalnum())
+    return "".join(char for char in apart if char.isalnum())
 
 
 def plain_words(text: str) -> frozenset[str]:

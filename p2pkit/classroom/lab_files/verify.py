@@ -116,19 +116,19 @@ def trials_of(
     `course`: the course. `chosen`: the labs. `more_students`: how many besides
     `STUDENTS` the solution must pass for; with any, wrong answers are tried with the
     `EXTREMES` too. `mutants`: whether to test mutants too.
-    A cut lab has no trials of wrong answers and mutants, which are the whole lab's.
+    A cut lab gets no trials of wrong answers or mutants: those apply to the whole lab.
     """
     students = [*STUDENTS, *(f"student{n}" for n in range(1, more_students + 1))]
     trials = []
     for slug in chosen:
         trials += [Trial(course.root, slug, SOLUTION, student) for student in students]
-        trials += [Trial(course.root, slug, one) for one in (STUB, NO_WORK)]
+        trials += [Trial(course.root, slug, kind) for kind in (STUB, NO_WORK)]
         if changes(course, slug):
             continue
         wrong = course.wrong_paths(slug)
         trials += [Trial(course.root, slug, path.stem) for path in wrong]
         if more_students:
-            trials += [Trial(course.root, slug, x.stem, EXTREMES) for x in wrong]
+            trials += [Trial(course.root, slug, path.stem, EXTREMES) for path in wrong]
         trials += [Trial(course.root, slug, MUTANTS)] if mutants else []
     return trials
 
@@ -182,15 +182,20 @@ def require_unsolved(course: Course, chosen: Iterable[str]) -> None:
 def _require_no_solved_cell(source: Any, lab: Lab) -> None:
     """Reject a released cell that passes a check once the other exercises are solved.
 
-    The stub's points miss it if the check has prerequisites or the cell no metadata.
+    Grading the stub does not reveal such a cell if the check has prerequisites, or if
+    the cell has no metadata.
     """
     for number, cell in enumerate(released(source).cells, 1):
         if cell.cell_type != "code" or SETUP_TAG in cell.metadata.get("tags", ()):
             continue
         piece = code_cell_of(str(number), cell.source)
         code = map(ast.unparse, filterfalse(_has_stub, ast.parse(piece.source).body))
-        given = names_in("\n".join(x for x in code if not x.endswith(" = None")))
-        for check in (one for one in lab if given.intersection(one.names[:1])):
+        defined = names_in(
+            "\n".join(
+                statement for statement in code if not statement.endswith(" = None")
+            )
+        )
+        for check in (check for check in lab if defined.intersection(check.names[:1])):
             namespace = _run(source)[0]
             case = lab.case(check.id, GENERIC_TICKET)
             failed = run_in_process([piece], namespace)
@@ -264,10 +269,10 @@ def _compare_students(trial: Trial) -> TrialResult:
     course = Course(trial.root)
     lab = course.lab(trial.slug)
     _, _, loses = _plan(course, course.source(trial.slug), trial, lab)
-    points = {"": {one.id: one.points - loses.get(one.id, 0.0) for one in lab}}
+    points = {"": {check.id: check.points - loses.get(check.id, 0.0) for check in lab}}
     for student in extreme_students(lab):
         points[student] = _run_unguarded(replace(trial, student=student)).points
-    totals = [sum(point.values()) for point in points.values()]
+    totals = [sum(by_check.values()) for by_check in points.values()]
     summary = f"{min(totals):g} to {max(totals):g} points"
     return TrialResult(trial, {}, tuple(unfair(lab, points)), summary)
 
@@ -278,10 +283,14 @@ def _test_mutants(
     path = Course(trial.root).source_path(lab.slug).with_name(EQUIVALENT_FILE)
     listed = read_equivalent(path)
     mutants = list(mutants_of(source))
-    cases = [(x, case) for x in lab for case in _cases(lab, x, "", hidden[x.id])]
+    cases = [
+        (check, case)
+        for check in lab
+        for case in _cases(lab, check, "", hidden[check.id])
+    ]
     tested = [mutant for mutant in mutants if mutant.name not in listed]
     left = list(survivors(source, lab, cases, tested))
-    problems = [f'this mutant keeps full points: "{one.name}"' for one in left]
+    problems = [f'this mutant keeps full points: "{mutant.name}"' for mutant in left]
     if left:
         problems.append(f'check for each, or add "MUTANT" = "reason" to {path}')
     problems += [
@@ -363,7 +372,7 @@ def _cases(
     ticket = ticket_of(student, "")
     hidden_ticket = hidden_ticket_of("")
     cases = [lab.case(check.id, ticket)]
-    cases += [lab.case(check.id, ticket, hidden_ticket, one.given) for one in hidden]
+    cases += [lab.case(check.id, ticket, hidden_ticket, case.given) for case in hidden]
     return cases
 
 
@@ -383,7 +392,7 @@ def _plan(
     edited = {edit.cell for edit in wrong.edits}
     cells = [cell for cell, mark in marked(source) if mark.grade_id in edited]
     changed = {name for cell in cells for name in names_in(cell.source)}
-    affected = tuple(one for one in lab if changed & set(one.names))
+    affected = tuple(check for check in lab if changed & set(check.names))
     return apply_wrong_answer(source, wrong), affected, wrong.loses
 
 
@@ -451,8 +460,10 @@ def _no_work_variants(source: Any) -> Iterator[tuple[str, str, Any]]:
             for how, instead in ways.items():
                 tree = ast.parse(cell.source)
                 tree.body = [
-                    instead if getattr(one, "name", "") == node.name else one
-                    for one in tree.body
+                    instead
+                    if getattr(statement, "name", "") == node.name
+                    else statement
+                    for statement in tree.body
                 ]
                 edit = CellEdit(mark.grade_id, ast.unparse(tree))
                 wrong = WrongAnswer(how, {}, (edit,))
@@ -470,10 +481,15 @@ def _empty_variants(node: ast.ClassDef) -> dict[str, ast.stmt]:
     fewer = deepcopy(node)
     idle = deepcopy(node)
     bare.body = [ast.Pass()]
-    fewer.body = [one for one in fewer.body if not _has_stub(one)] or [ast.Pass()]
+    fewer.body = [
+        statement for statement in fewer.body if not _has_stub(statement)
+    ] or [ast.Pass()]
     for method in idle.body:
         if isinstance(method, FUNCTIONS):
-            method.body = [ast.Pass() if _has_stub(one) else one for one in method.body]
+            method.body = [
+                ast.Pass() if _has_stub(statement) else statement
+                for statement in method.body
+            ]
     return {
         "left empty": bare, "without its open methods": fewer,
         "with open methods that do nothing": idle,

@@ -35,14 +35,14 @@ class Score:
         return self.value is not None and self.value < self.challenge.target
 
     def __repr__(self) -> str:
-        one = self.challenge
+        challenge = self.challenge
         yours = f"No score: {self.problem.rstrip('.')}"
         if self.value is not None:
-            yours = f"Your score: {self.value:g} {one.unit}"
+            yours = f"Your score: {self.value:g} {challenge.unit}"
         beaten = ", beaten" if self.beats_target else ""
         return (
-            f"{yours}. Reference solution: {one.reference:g} {one.unit}. "
-            f"Target: below {one.target:g}{beaten}."
+            f"{yours}. Reference solution: {challenge.reference:g} {challenge.unit}. "
+            f"Target: below {challenge.target:g}{beaten}."
         )
 
     def _repr_html_(self) -> str:

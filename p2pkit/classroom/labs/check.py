@@ -156,8 +156,8 @@ def check(
 
 def checks_in(module: ModuleType) -> tuple[Check, ...]:
     """Return the checks that a module defines, in teaching order."""
-    found = (one for one in vars(module).values() if isinstance(one, Check))
-    return tuple(sorted(found, key=lambda one: [*map(int, one.id.split("."))]))
+    checks = (member for member in vars(module).values() if isinstance(member, Check))
+    return tuple(sorted(checks, key=lambda check: [*map(int, check.id.split("."))]))
 
 
 def essential(findings: Sequence[Finding], *places: int) -> tuple[Finding, ...]:

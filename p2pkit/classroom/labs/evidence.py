@@ -28,8 +28,8 @@ def seen_in(source: OneNode | Run, finding: Finding) -> Finding:
 
 
 def witnessed(findings: Iterator[object]) -> tuple[Finding, ...]:
-    """Run a check that yields its findings; each is about the check's latest run."""
-    found = []
+    """Collect a check's findings, linking each to the latest run when yielded."""
+    with_events = []
     with collect_runs() as runs:
         for finding in findings:
             if not isinstance(finding, Finding):
@@ -38,14 +38,14 @@ def witnessed(findings: Iterator[object]) -> tuple[Finding, ...]:
                     findings.throw(TypeError(reason))  # at the line of the yield
                 raise TypeError(reason)
             del runs[:-1]  # in the grader, a run holds a process for each node
-            found.append(seen_in(runs[0], finding) if runs else finding)
-    return tuple(found)
+            with_events.append(seen_in(runs[0], finding) if runs else finding)
+    return tuple(with_events)
 
 
 def with_evidence(verdict: Verdict) -> Verdict:
-    """Let a verdict show the events of its first failure that costs points."""
+    """Attach to a verdict the events of its first failure that costs points."""
     failed = [finding for finding in verdict.findings if not finding.holds]
-    first = next((one for one in failed if one.weight), None)
+    first = next((finding for finding in failed if finding.weight), None)
     if isinstance(first, _Witnessed):
         seed = verdict.seed if first.seed is None else first.seed
         verdict = replace(verdict, events=first.events, seed=seed)

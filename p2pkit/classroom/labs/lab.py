@@ -83,19 +83,21 @@ class Lab:
     @property
     def all_closed(self) -> tuple[str, ...]:
         """All modules that exercises must not use, including the lab's checks."""
-        found = [one for one in self.closed if one != CLASSROOM]
+        closed = [name for name in self.closed if name != CLASSROOM]
         if "p2pkit.protocols" in self.closed:  # it exports the systems' protocols too
-            found += protocol_packages()
+            closed += protocol_packages()
         if CLASSROOM in self.closed:
             modules = iter_modules(import_module(CLASSROOM).__path__)
             packages = {module.name for module in modules}
             # While a lab is graded, `random` and `time` are those of the sandbox.
             packages -= {"labs", "pictures", "sandbox"}
-            found += [f"{CLASSROOM}.{package}" for package in sorted(packages)]
+            closed += [f"{CLASSROOM}.{package}" for package in sorted(packages)]
             moved = with_moved_modules([CLASSROOM])
-            found += [one for one in moved if not one.startswith(CLASSROOM)]
-            found += [f"{LABS_PACKAGE}.{slug}" for slug in slugs() if slug != self.slug]
-        return (*found, *sorted({check.judge.__module__ for check in self.checks}))
+            closed += [name for name in moved if not name.startswith(CLASSROOM)]
+            closed += [
+                f"{LABS_PACKAGE}.{slug}" for slug in slugs() if slug != self.slug
+            ]
+        return (*closed, *sorted({check.judge.__module__ for check in self.checks}))
 
     def __getitem__(self, check_id: str) -> Check:
         """Return a check by its number.
@@ -128,23 +130,25 @@ class Lab:
                 yield from [first] if first in points else needs(self[first])
 
         checks = [
-            replace(one, points=points[one.id], needs=tuple(dict.fromkeys(needs(one))))
-            for one in self.checks
-            if one.id in points
+            replace(
+                check, points=points[check.id], needs=tuple(dict.fromkeys(needs(check)))
+            )
+            for check in self.checks
+            if check.id in points
         ]
         return replace(self, checks=tuple(checks))
 
     def _checks_up_to(self, name: str) -> list[Check]:
-        """Return the checks of single nodes up to a class, and each name's first."""
-        found = []
-        seen = set[str]()
+        """Return the single-node checks, and each name's first check, up to `name`."""
+        selected = []
+        covered_names = set[str]()
         for check in self.checks:
-            if name in seen and name not in check.names:
+            if name in covered_names and name not in check.names:
                 break
-            if check.kind == "one peer" or not seen.issuperset(check.names):
-                found.append(check)
-            seen.update(check.names)
-        return [check for check in found if check.kind != "question"]
+            if check.kind == "one peer" or not covered_names.issuperset(check.names):
+                selected.append(check)
+            covered_names.update(check.names)
+        return [check for check in selected if check.kind != "question"]
 
     def parameters(self, ticket: str) -> Settings:
         """Return a student's lab parameters, derived from `ticket`, a personal seed."""
@@ -238,9 +242,9 @@ def slugs() -> list[str]:
     """Return the names of all labs, in order."""
     package = import_module(LABS_PACKAGE)
     return in_order(
-        one.name
-        for one in iter_modules(package.__path__)
-        if one.name[:3] == "lab" and one.name[3:4].isdigit()
+        module.name
+        for module in iter_modules(package.__path__)
+        if module.name[:3] == "lab" and module.name[3:4].isdigit()
     )
 
 

@@ -92,7 +92,7 @@ def answers_ping(subject: Subject, case: Case) -> Verdict:
     sent = node.hear(2, wire.Ping(77, 5))
     finding = ask(
         "a ping gets a pong with the same number, sent to its sender",
-        [(one.to, getattr(one.message, "number", None)) for one in sent]
+        [(packet.to, getattr(packet.message, "number", None)) for packet in sent]
         == [(node.neighbors[2], 77)]
         and isinstance(sent[0].message, wire.Pong),
         "Pong(number=77) to neighbor 2, and nothing else",
@@ -208,10 +208,10 @@ def _outcomes(node: OneNode, case: Case, plan: _Plan) -> dict[int, str]:
     steps = [(start, number) for number, (_, start, _) in plan.items()]
     steps += [(end, number) for number, (_, _, end) in plan.items() if end]
     sent = []
-    for at, number in sorted(steps):
-        sent += node.wait(at * config.timeout_s - node.ctx.now_s)
+    for moment, number in sorted(steps):
+        sent += node.wait(moment * config.timeout_s - node.ctx.now_s)
         peer, start, _ = plan[number]
-        if at == start:
+        if moment == start:
             node.ask("ping", peer, number)
         else:
             sent += node.hear(peer, wire.Pong(number, 9))
@@ -272,13 +272,13 @@ def _check_retry_clock(subject: Subject, case: Case) -> Finding:
 
 
 def _check_pong_clock(subject: Subject, case: Case) -> Finding:
-    """Check that a pong moves the clock on, if a ping does."""
+    """Check that a pong advances the clock, provided that a ping does."""
 
     def clock_after(node: OneNode, heard: wire.Ping | wire.Pong) -> int:
         node.ask("ping", 1, 5)
         node.hear(1, heard)
         node.ask("ping", 1, 6)
-        return max((one.message.clock for one in node.take()), default=0)
+        return max((packet.message.clock for packet in node.take()), default=0)
 
     node = _single_node(subject, case)
     after_ping = clock_after(_single_node(subject, case), wire.Ping(5, LATE_CLOCK))
@@ -328,7 +328,7 @@ def survives_loss(subject: Subject, case: Case) -> Verdict:
     ]
     ended = [(node, getattr(event, "number", None)) for node, event in detail]
     begun = [(run.scenario.name(act.node), act.args[1]) for act in run.scenario.acts]
-    ends = [ended.count(one) for one in begun]
+    ends = [ended.count(ping) for ping in begun]
     answered = len(run.events(wire.Answered))
     total = len(ends)
     least = 1 - (1 - (1 - case["loss"]) ** 2) ** case["tries"] - ANSWERED_MARGIN
@@ -441,8 +441,14 @@ def _all_ping(case: Case, seed: int, loss: float = 0.0) -> Scenario:
 
 def _picture(run: Run) -> Exchange:
     arrows = tuple(
-        (one.sent_s or 0.0, one.heard_s or -1.0, one.source, one.target, one.kind)
-        for one in run.journal.flights()[:24]
-        if one.sent_s is not None
+        (
+            flight.sent_s or 0.0,
+            flight.heard_s or -1.0,
+            flight.source,
+            flight.target,
+            flight.kind,
+        )
+        for flight in run.journal.flights()[:24]
+        if flight.sent_s is not None
     )
     return Exchange("The first messages, from sender to receiver", arrows)

@@ -167,12 +167,21 @@ class BranchTester:
     def moves_tip(self, parent: int, work: int, *coins: int) -> bool:
         """Send a child of block `parent`; return whether it becomes the node's tip."""
         shops = [self.rng.randbytes(4).hex() for _ in range(31)]
-        paid = [tuple(wire.Payment(self.unit + x, to) for x in coins) for to in shops]
-        blocks = [wire.Block(self.ids[parent], self.unit * work, x) for x in paid]
+        paid = [
+            tuple(wire.Payment(self.unit + coin, to) for coin in coins) for to in shops
+        ]
+        blocks = [
+            wire.Block(self.ids[parent], self.unit * work, payments)
+            for payments in paid
+        ]
         # Middle, high and low ids take turns, so that no tie-break by id goes unseen.
-        block = sorted(blocks, key=lambda x: x.id)[(15, -1, 0)[len(self.ids) % 3]]
+        block = sorted(blocks, key=lambda candidate: candidate.id)[
+            (15, -1, 0)[len(self.ids) % 3]
+        ]
         self.ids.append(block.id)
-        return wire.Have(block.id) in [one.message for one in self.node.hear(0, block)]
+        return wire.Have(block.id) in [
+            packet.message for packet in self.node.hear(0, block)
+        ]
 
 
 BlockArgs = tuple[int, ...]
@@ -216,10 +225,12 @@ def _check_tip_choices(
     """
     findings = []
     nodes = [BranchTester(subject, name, case) for _ in tried]
-    for one, (claim, offers, hint) in zip(nodes, tried, strict=True):
+    for tester, (claim, offers, hint) in zip(nodes, tried, strict=True):
         right = ", ".join(["stays"] * (len(offers) - 1) + ["moves"])
-        came = ", ".join("moves" if one.moves_tip(*x) else "stays" for x in offers)
-        came = came if one.follows_chain else "it does not follow a plain chain"
+        came = ", ".join(
+            "moves" if tester.moves_tip(*offer) else "stays" for offer in offers
+        )
+        came = came if tester.follows_chain else "it does not follow a plain chain"
         findings.append(ask(claim, came == right, right, came, hint))
     worst = min(range(len(tried)), key=lambda place: findings[place].share)
     if all(finding.holds for finding in findings):  # or it would repeat a failure
@@ -330,8 +341,10 @@ def _play(subject: Subject, scenario: Scenario) -> Run:
 
 
 def _branches(run: Run) -> dict[bytes, list[wire.Block]]:
-    """Return each block that was sent with its ancestors that were, by block id."""
-    blocks = {one.message.id: one.message for one in run.journal.of("sent", wire.Block)}
+    """Map each sent block's id to that block and its ancestors that were sent."""
+    blocks = {
+        entry.message.id: entry.message for entry in run.journal.of("sent", wire.Block)
+    }
     branches = {tip: [block] for tip, block in blocks.items()}
     for branch in branches.values():
         while branch[-1].parent in blocks:
@@ -459,7 +472,7 @@ def own_run(subject: Subject, case: Case) -> Run:
     kind="question", names=("answer_1", "Auditor", "Follower"), needs=("3.1",),
 )  # fmt: skip
 def undone_blocks(subject: Subject, case: Case) -> Verdict:
-    truth = sum(one.undone for _, _, one in own_run(subject, case).events(wire.Moved))
+    truth = sum(move.undone for _, _, move in own_run(subject, case).events(wire.Moved))
     return exact(subject, case, "answer_1", truth, "blocks were undone")
 
 

@@ -103,11 +103,11 @@ class Ledger(LabProtocol):
 
     def branch(self, block_id: bytes) -> list[Block]:
         """Return a stored block and all its ancestors, newest first."""
-        found = []
+        branch = []
         while block_id != GENESIS:
-            found.append(self.blocks[block_id])
-            block_id = found[-1].parent
-        return found
+            branch.append(self.blocks[block_id])
+            block_id = branch[-1].parent
+        return branch
 
     def bootstrap(self, contacts: Iterable[Address]) -> None:
         """Store the neighbors and start the round timer."""

@@ -71,9 +71,9 @@ def _rewritten(subject: Subject, message: Query | Peers, count: int) -> Finding:
     what = f"{type(message).__name__} with count {count}"
     hint = f"look at Pex(bytes.fromhex('{data.hex()}')).show()"
     for name, value in wanted.items():
-        if (found := fields.get(name)) != value:
+        if (parsed := fields.get(name)) != value:
             claim = f"{what}: the field `{name}` is read correctly"
-            return ask(claim, False, repr(value), repr(found), hint)
+            return ask(claim, False, repr(value), repr(parsed), hint)
     right = CODEC.encode(replace(message, txid=txid))
     claim = f"{what}: all fields are read, and a new `txid` gives the right bytes"
     return ask(claim, built == right, right.hex(" "), built.hex(" "), hint)
@@ -84,16 +84,18 @@ def accounts(subject: Subject, case: Case) -> Verdict:
     run, frames = capture(attack(case["clients"], case.seed, forged=9, lasts_s=6.0))
     # Like a real capture, it begins in the middle of an exchange.
     frames = frames[1:]
-    seen = [one for one, _ in at_server(run)[1:]]
-    peers = ENTRY.size * sum(len(getattr(one.message, "peers", ())) for one in seen)
-    wanted = {"ip": IP * len(seen), "udp": UDP * len(seen), "peers": peers}
-    wanted["pex"] = sum(len(one.data) for one in seen) - peers
+    entries = [entry for entry, _ in at_server(run)[1:]]
+    peers = ENTRY.size * sum(
+        len(getattr(entry.message, "peers", ())) for entry in entries
+    )
+    wanted = {"ip": IP * len(entries), "udp": UDP * len(entries), "peers": peers}
+    wanted["pex"] = sum(len(entry.data) for entry in entries) - peers
     wanted["ethernet"] = sum(map(len, frames)) - sum(wanted.values())
-    found = subject.call("ledger", frames)
+    ledger = subject.call("ledger", frames)
     hint = "which sum differs, and for which frame?"
-    if isinstance(found, dict) and found.get("ethernet") != wanted["ethernet"]:
+    if isinstance(ledger, dict) and ledger.get("ethernet") != wanted["ethernet"]:
         hint = "is a short frame all IP packet?"
-    sums = ask("all sums", found == wanted, str(wanted), found, hint)
+    sums = ask("all sums", ledger == wanted, str(wanted), ledger, hint)
     if not sums.holds:
         return _all_of(case, sums)
     second = subject.call("ledger", frames[:9])
@@ -151,16 +153,18 @@ def amplifies(subject: Subject, case: Case) -> Verdict:
        kind="lossy", names=("find_victims",), loss=0.1, step=7_919)  # fmt: skip
 def detects(subject: Subject, case: Case) -> Verdict:
     findings = []
-    sizes = {x: case[x] for x in ("clients", "loss", "step")}
+    sizes = {size: case[size] for size in ("clients", "loss", "step")}
     for seed, (name, changes) in enumerate(CAPTURES.items(), case.seed):
         scenario = attack(seed=seed, **sizes | changes)
         wanted = sorted({scenario.address(act.node)[0] for act in scenario.acts})
-        found = subject.call("find_victims", capture(scenario)[1])
-        holds = isinstance(found, list) and sorted(found, key=str) == wanted
+        victims = subject.call("find_victims", capture(scenario)[1])
+        holds = isinstance(victims, list) and sorted(victims, key=str) == wanted
         hint = "what does a client remember that an attacker cannot see?"
-        if isinstance(found, list) and any(host not in wanted for host in found):
+        if isinstance(victims, list) and any(host not in wanted for host in victims):
             hint = "an honest client is named: think of loss, restart and wraparound"
-        findings.append(ask(f"a capture with {name}", holds, str(wanted), found, hint))
+        findings.append(
+            ask(f"a capture with {name}", holds, str(wanted), victims, hint)
+        )
     return _all_of(case, *findings)
 
 
@@ -169,22 +173,25 @@ def _poll(node: OneNode, client: Address, last: Query, flood: int = 0) -> Query:
     node.wait(0.13)  # an honest client asks up to eight times per second
     query = replace(last, txid=last.txid + 1)
     spoofed = range(TXIDS - flood, TXIDS)
-    said: list[Any] = []
+    replies: list[Any] = []
     for _ in range(2):
         queries = [*(Query(txid, 1) for txid in spoofed), query]
-        sent = [x for one in queries for x in node.hear(client, one)]
-        said = [x.message for x in sent if x.to == client]
-        if any(isinstance(x, Peers) and x.peers and x.txid in spoofed for x in said):
+        sent = [packet for request in queries for packet in node.hear(client, request)]
+        replies = [packet.message for packet in sent if packet.to == client]
+        if any(
+            isinstance(reply, Peers) and reply.peers and reply.txid in spoofed
+            for reply in replies
+        ):
             reason = (
                 "a spoofed query must get no peers, but did while its victim asked "
                 f"amid {flood} of them: which queries does a cookie vouch for?"
             )
             raise LabError(reason)
-        said = [x for x in said if x.txid == query.txid]
-        if not (retries := [x for x in said if isinstance(x, Retry)]):
+        replies = [reply for reply in replies if reply.txid == query.txid]
+        if not (retries := [reply for reply in replies if isinstance(reply, Retry)]):
             break
         query = replace(query, cookie=retries[-1].cookie)
-    got = sum(len(x.peers) for x in said if isinstance(x, Peers))
+    got = sum(len(reply.peers) for reply in replies if isinstance(reply, Peers))
     if got != query.count:
         reason = (
             f"an honest client must get its {query.count} peers after at most one "
@@ -224,11 +231,15 @@ def _check_two_clients(node: OneNode) -> Finding:
 def _spoof(node: OneNode, claim: str, queries: list[Query]) -> Finding:
     """Spoof each query, also in other sizes, once a second until one is amplified."""
     sent = back = 0
-    copies = [replace(one, count=n, agent=x) for n, x in _SHAPES for one in queries]
+    copies = [
+        replace(original, count=n, agent=agent)
+        for n, agent in _SHAPES
+        for original in queries
+    ]
     for query in queries + copies:
-        said = node.hear(VICTIM, query) + node.wait(1.0)
+        replies = node.hear(VICTIM, query) + node.wait(1.0)
         sent = len(CODEC.encode(query))
-        if (back := sum(len(CODEC.encode(one.message)) for one in said)) > sent:
+        if (back := sum(len(CODEC.encode(reply.message)) for reply in replies)) > sent:
             break
     hint = "what can only an address's owner know, and only here and now?"
     return ask(claim, back <= sent, f"at most {sent} bytes", f"{back} bytes", hint)
@@ -277,11 +288,16 @@ def is_cheap(subject: Subject, case: Case) -> Verdict:
         return defense
     scenario = attack(4, case.seed, case["victims"], loss=case["loss"], lasts_s=130.0)
     run = play_whole(subject.protocol("Guarded", SPEC), scenario)
-    seen: dict[str, dict[int, list[type]]] = {name: {} for name in run.names[1:]}
-    for one in (x for x, fake in at_server(run) if not fake):
-        seen[one.peer].setdefault(one.message.txid, []).append(type(one.message))
+    exchanges: dict[str, dict[int, list[type]]] = {name: {} for name in run.names[1:]}
+    for entry in (entry for entry, fake in at_server(run) if not fake):
+        exchanges[entry.peer].setdefault(entry.message.txid, []).append(
+            type(entry.message)
+        )
     # The solution reaches 96% to 99% in 100 runs with 10% loss.
-    least = min(fmean(x == [Query, Peers] for x in seen[y].values()) for y in seen)
+    least = min(
+        fmean(kinds == [Query, Peers] for kinds in exchanges[client].values())
+        for client in exchanges
+    )
     claim = "queries get peers and no Retry"
     hint = "for how many queries, and for how long, is a cookie good enough?"
     finding = ask(claim, least >= 0.85, "85% for each client", f"{least:.0%}", hint)
@@ -296,12 +312,12 @@ def own_run(subject: Subject, case: Case) -> Run:
     victim = run.names[scenario.acts[0].node]
     run.roles = dict.fromkeys(run.names, "client")
     run.roles |= {server: "server", victim: "victim"}
-    for one, is_forged in at_server(run):
-        if isinstance(one.message, Retry) and not is_forged:
-            run.label(one.peer, "asked to retry", "orange", one.at_s)
-        elif isinstance(one.message, Peers):
+    for entry, is_forged in at_server(run):
+        if isinstance(entry.message, Retry) and not is_forged:
+            run.label(entry.peer, "asked to retry", "orange", entry.at_s)
+        elif isinstance(entry.message, Peers):
             state = ("flooded", "red") if is_forged else ("served", "green")
-            run.label(one.peer, *state, one.at_s)
+            run.label(entry.peer, *state, entry.at_s)
     return run
 
 

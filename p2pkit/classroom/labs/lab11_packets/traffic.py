@@ -93,17 +93,21 @@ def at_server(run: Run) -> list[tuple[Entry, bool]]:
     names = run.names
     acts = run.scenario.acts
     forged = {(names[acts[n].node], txid) for n, txid in run.results.items()}
-    seen = (x for x in run.journal.entries if x.node == names[0] and x.way != "lost")
-    return [(one, (one.peer, one.message.txid) in forged) for one in seen]
+    entries = (
+        entry
+        for entry in run.journal.entries
+        if entry.node == names[0] and entry.way != "lost"
+    )
+    return [(entry, (entry.peer, entry.message.txid) in forged) for entry in entries]
 
 
 def capture(scenario: Scenario) -> tuple[Run, list[bytes]]:
     """Run a scenario with a server that answers everyone; also return its frames."""
     run = play_whole(runnable(PexProtocol), scenario)
     frames = []
-    for one, _ in at_server(run):
-        ends = scenario.address(0), scenario.address(run.names.index(one.peer))
-        frame = datagram(*(ends if one.way == "sent" else ends[::-1]), one.data, 0)
+    for entry, _ in at_server(run):
+        ends = scenario.address(0), scenario.address(run.names.index(entry.peer))
+        frame = datagram(*(ends if entry.way == "sent" else ends[::-1]), entry.data, 0)
         frames.append(frame.ljust(MIN_FRAME_BYTES, b"\0"))
     return run, frames
 

@@ -129,9 +129,11 @@ def _property(subject: Subject, case: Case) -> Verdict:
             first = min(step for step in plan if step[0] == "write")
             plan[plan.index(first)] = "write", 0.0, first[2]
         run = play_whole(protocol, scenario_of(plan, family, case.seed))
-        for seen, truth in (_observe(run, family, rng) for _ in range(20)):
-            if (answer := subject.call(f"{family}_ok", *seen)) is not truth:
-                shown = "; ".join(map(str, seen[0] if family == "store" else seen))
+        for observation, truth in (_observe(run, family, rng) for _ in range(20)):
+            if (answer := subject.call(f"{family}_ok", *observation)) is not truth:
+                shown = "; ".join(
+                    map(str, observation[0] if family == "store" else observation)
+                )
                 wrong = f"{answer!r:.20} instead of {truth} for {shown}"
     claim = "it is True if the promise is kept, and False if it is broken"
     finding = ask(claim, not wrong, "600 right answers", wrong or "all are right")
@@ -154,8 +156,8 @@ def _bugs(subject: Subject, case: Case) -> Verdict:
         missed = "no alarm"
         for number, scenario in enumerate(scenarios):
             run = play_whole(PROTOCOLS[family], scenario.but(config=config))
-            seen, is_kept = _observe(run, family)
-            if not subject.call(f"{family}_ok", *seen):
+            observation, is_kept = _observe(run, family)
+            if not subject.call(f"{family}_ok", *observation):
                 caught = f"an alarm in plan {number} on {name}, with seed {case.seed}"
                 if is_kept:
                     return verdict_on(run, [ask("no false alarm", False, "", caught)])
@@ -262,9 +264,13 @@ def _repair(subject: Subject, case: Case) -> Verdict:
         run = play_whole(repaired, scenario)
         history = history_of(run)
         majority = run.scenario.cuts[-1].groups[-1]
-        stuck = [str(x) for x in history if x.outcome != "ok" and x.node in majority]
-        found = checkers.linearizable(REGISTER)(SimpleNamespace(history=history))
-        safe = ask("linearizability", bool(found), "holds", found.detail or "holds")
+        stuck = [
+            str(call)
+            for call in history
+            if call.outcome != "ok" and call.node in majority
+        ]
+        report = checkers.linearizable(REGISTER)(SimpleNamespace(history=history))
+        safe = ask("linearizability", bool(report), "holds", report.detail or "holds")
         live = ask("the majority's calls return", not stuck, "all", stuck or "all")
         if (verdict := verdict_on(run, essential((safe, live), 0, 1))).share < 1:
             break
@@ -274,7 +280,9 @@ def _repair(subject: Subject, case: Case) -> Verdict:
 def _cost(subject: Subject, case: Case) -> Verdict:
     rng = seeded(case.seed)
     verbs = ("write", "read", "read", "read") * 5
-    plan = [(verb, 0.2 * at, rng.randrange(NODES)) for at, verb in enumerate(verbs)]
+    plan = [
+        (verb, 0.2 * index, rng.randrange(NODES)) for index, verb in enumerate(verbs)
+    ]
     scenario = scenario_of(plan, "store", case.seed)
     run = play_whole(subject.protocol("Repaired", SPEC), scenario)
     sent = run.journal.count("sent")

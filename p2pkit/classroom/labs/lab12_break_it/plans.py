@@ -61,16 +61,23 @@ def run_plan(parameters: Any, system: str, plan: Any, seed: int = 0) -> Run:
 
 def history_of(run: Run) -> list[Call]:
     """Return the reads and writes of a store's run, in order of invocation."""
-    if odd := [x.call for *_, x in run.events(Finished) if type(x.call) is not int]:
+    if odd := [
+        event.call for *_, event in run.events(Finished) if type(event.call) is not int
+    ]:
         reason = f"finish takes the number of the call first, not {odd[0]!r:.60}"
         raise LabError(reason)
-    ends = {(node, x.call): (t, x.value) for t, node, x in run.events(Finished)[::-1]}
+    ends = {
+        (node, event.call): (t, event.value)
+        for t, node, event in run.events(Finished)[::-1]
+    }
     history = []
-    for x in sorted(run.scenario.acts, key=lambda one: one.at_s):
-        if x.verb in ("read", "write"):
-            end_s, value = ends.get((run.names[x.node], x.args[0]), (inf, None))
+    for act in sorted(run.scenario.acts, key=lambda act: act.at_s):
+        if act.verb in ("read", "write"):
+            end_s, value = ends.get((run.names[act.node], act.args[0]), (inf, None))
             kind: Any = "ok" if end_s < inf else "unknown"
-            history.append(Call(x.node, x.verb, x.args[1:], x.at_s, end_s, kind, value))
+            history.append(
+                Call(act.node, act.verb, act.args[1:], act.at_s, end_s, kind, value)
+            )
     return history
 
 

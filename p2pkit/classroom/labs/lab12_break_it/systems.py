@@ -23,7 +23,9 @@ BUGS = {
 class _FaultyStore(Store):
     def request(self, version: Any, then: Any) -> None:
         votes = self.config.bug == "votes"  # it trusts the most common version
-        super().request(version, lambda found: then([mode(found)] if votes else found))
+        super().request(
+            version, lambda versions: then([mode(versions)] if votes else versions)
+        )
 
     def restart(self) -> None:
         super().restart()
@@ -88,8 +90,10 @@ class _Broadcast:
         if isinstance(message, Digest):
             kept = self.buffer[-self.limit if self.bug == "window" else 0 :]
             # Paced, or delays would reorder them and expose ordering bugs by chance.
-            for at, post in enumerate(x for x in kept if x.value not in message.values):
-                self.ctx.after(0.01 * at, partial(self.ctx.send, sender, post))
+            for index, post in enumerate(
+                post for post in kept if post.value not in message.values
+            ):
+                self.ctx.after(0.01 * index, partial(self.ctx.send, sender, post))
         elif message.value not in self.seen:
             self._accept(message)
 

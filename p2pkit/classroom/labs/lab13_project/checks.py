@@ -42,8 +42,8 @@ def _rule(claim: str, test: Callable[..., object], *args: Any) -> Finding:
 
 
 def _conform(bed: Testbed, *words: str) -> list[Finding]:
-    """Judge the node by the rule of `conform` whose claim first has each phrase."""
-    rules = (next(one for one in KRPC if word in one.claim) for word in words)
+    """For each phrase, apply the first `conform` rule whose claim contains it."""
+    rules = (next(rule for rule in KRPC if word in rule.claim) for word in words)
     return [_rule(rule.claim, rule.ask, bed.client()) for rule in rules]
 
 
@@ -116,15 +116,27 @@ def converts(subject: Subject, case: Case) -> Verdict:
     values: list[Any] = [0, number, -number, b"", a, b, [], {}, [b"le", -1], nested]
 
     def wrong(name: str, pairs: Iterable[tuple[Any, Any]]) -> str:
-        for given, wanted in pairs:
-            if (got := subject.call(name, given)) != wanted:
-                return f"{name}({given!r:.200}) gives {got!r:.200}"
+        for argument, wanted in pairs:
+            if (got := subject.call(name, argument)) != wanted:
+                return f"{name}({argument!r:.200}) gives {got!r:.200}"
         return ""
 
     findings = (
-        _rule("it encodes values", wrong, "bencode", [(x, bencode(x)) for x in values]),
-        _rule("it decodes values", wrong, "bdecode", [(bencode(x), x) for x in values]),
-        _rule("it rejects bad data", wrong, "bdecode", [(x, None) for x in INVALID]),
+        _rule(
+            "it encodes values",
+            wrong,
+            "bencode",
+            [(value, bencode(value)) for value in values],
+        ),
+        _rule(
+            "it decodes values",
+            wrong,
+            "bdecode",
+            [(bencode(value), value) for value in values],
+        ),
+        _rule(
+            "it rejects bad data", wrong, "bdecode", [(data, None) for data in INVALID]
+        ),
     )
     return Verdict(essential(findings, 0, 1), case.seed)
 
@@ -132,7 +144,7 @@ def converts(subject: Subject, case: Case) -> Verdict:
 @stage("2.1", "The node answers and sends pings", points=5, needs=(), size=1)
 def pings(subject: Subject, case: Case) -> Verdict:
     bed = Testbed(subject, case)
-    live, silent = (bed.command("ping", one) for one in (bed.peers[0], bed.puppet()))
+    live, silent = (bed.command("ping", peer) for peer in (bed.peers[0], bed.puppet()))
     findings = [
         _rule("`ping` gives a node that responds", _differs, live, bed.peers),
         _rule("`ping` gives up on a silent node", _differs, silent, []),
@@ -159,7 +171,9 @@ def answers_find_node(subject: Subject, case: Case) -> Verdict:
     keys = bed.key(), bed.key(), own ^ 1 << 159, own ^ 1 << 156
     findings = [_rule("the response has the eight closest nodes", closest, *keys)]
     ping = krpc.write(Ping(b"aa", near := own ^ 1 << 100, False))
-    new = bed.puppet(lambda it, query: (it.respond(query), it.send(ping)), near)
+    new = bed.puppet(
+        lambda puppet, query: (puppet.respond(query), puppet.send(ping)), near
+    )
     new.send(ping)
     bed.wait(5.0)
     kept.append(new.ctx)
@@ -186,8 +200,8 @@ def looks_up(subject: Subject, case: Case) -> Verdict:
     results = bed.commands(f"find_node {key:040x}" for key in keys)
     sent = bed.sent()
     for key, result in zip(keys, results, strict=True):
-        asked = {one.peer for one in sent if key_of(one.message) == key}
-        is_walk = {one.name for one in bed.closest(key)} <= asked and len(asked) <= 40
+        asked = {entry.peer for entry in sent if key_of(entry.message) == key}
+        is_walk = {peer.name for peer in bed.closest(key)} <= asked and len(asked) <= 40
         exact += is_walk and not _differs(result, bed.closest(key))
     end = where(bed.trail(key := me.id ^ 1 << 120)[-1])
     walked = bed.command(f"find_node {key:040x}") or ()
@@ -239,15 +253,19 @@ def checks_tokens(subject: Subject, case: Case) -> Verdict:
         for port in (1, 65535, 1):
             client.ask(b"announce_peer", info_hash=key, port=port, token=token)
         peers = stored(key)
-        return "" if peers == [(owner.line.host, x) for x in ports] else str(peers)
+        return (
+            "" if peers == [(owner.line.host, port) for port in ports] else str(peers)
+        )
 
     def keeps_all() -> str:
         clients = (owner, bed.client())
         keys = [bed.key().to_bytes(20) for _ in "ab"]
-        for key, one in product(keys, clients):
-            given = {"info_hash": key, "port": 9, "token": _token(one, key)}
-            one.reply(b"announce_peer", implied_port=0, **given)
-        if (got := stored(keys[0])) != sorted((x.line.host, 9) for x in clients):
+        for key, client in product(keys, clients):
+            arguments = {"info_hash": key, "port": 9, "token": _token(client, key)}
+            client.reply(b"announce_peer", implied_port=0, **arguments)
+        if (got := stored(keys[0])) != sorted(
+            (client.line.host, 9) for client in clients
+        ):
             return f"{got} after 2 hosts announce 2 torrents (port 9, implied_port 0)"
         return stores(owner, 1, 65535)
 
@@ -255,13 +273,15 @@ def checks_tokens(subject: Subject, case: Case) -> Verdict:
         # A token's lifetime depends on when it was given, so try many moments.
         key = bed.key().to_bytes(20)
         start_s = bed.sim.now()
-        given = []
+        issued = []
         for step in range(steps + 12):
             bed.wait(start_s + step * step_s - bed.sim.now())
-            given.append((client := bed.client(), _token(client, key)))
+            issued.append((client := bed.client(), _token(client, key)))
             if step >= steps:
-                one, token = given[step - steps]
-                expect(one, b"announce_peer", *code, info_hash=key, port=9, token=token)
+                holder, token = issued[step - steps]
+                expect(
+                    holder, b"announce_peer", *code, info_hash=key, port=9, token=token
+                )
 
     findings = [
         _rule("a token from another copy of the node is refused", forge),
@@ -286,17 +306,19 @@ def checks_tokens(subject: Subject, case: Case) -> Verdict:
 @stage("6.2", "The node announces and finds peers", points=7, needs=("5.1",), size=100)
 def announces(subject: Subject, case: Case) -> Verdict:
     bed = Testbed(subject, case, is_joined=True)
-    found = bed.count_found(bed.publish(10))
+    successes = bed.count_found(bed.publish(10))
     keys = [bed.key() for _ in range(10)]
     peer = bed.node.me.address[0], bed.rng.randrange(1024, 65536)
     ended = bed.commands(f"announce {key:040x} {peer[1]}" for key in keys).count([])
     bed.wait(1.0)
-    stores = [(key, x.protocol.storage) for key in keys for x in bed.closest(key)]
-    stored = sum(peer in one.peers_of(key, bed.sim.now()) for key, one in stores)
+    stores = [(key, node.protocol.storage) for key in keys for node in bed.closest(key)]
+    stored = sum(
+        peer in storage.peers_of(key, bed.sim.now()) for key, storage in stores
+    )
     swarm = [(f"127.14.{number}.1", peer[1]) for number in range(20)]
     bed.trail(key := bed.node.me.id ^ 1 << 120, *swarm)
     result = bed.command(f"get_peers {key:040x}") or ()
-    got = sum(format_address(one) in result for one in swarm)
+    got = sum(format_address(address) in result for address in swarm)
     # A lookup may stop at the first peer, but must not forget it if it goes on.
     bed.trail(key := bed.node.me.id ^ 1 << 119, *swarm, spread=True)
     kept = format_address(swarm[0]) in (bed.command(f"get_peers {key:040x}") or ())
@@ -305,7 +327,7 @@ def announces(subject: Subject, case: Case) -> Verdict:
         _most("it gives every peer it got", got + kept, 21, 1.0, "merge all values"),
         _most(
             FINDS,
-            found,
+            successes,
             10,
             0.9,
             "does a lookup give the values that it got, and no others?",
@@ -325,16 +347,18 @@ def announces(subject: Subject, case: Case) -> Verdict:
 @hardening("7.1", "Lookups survive loss and crashes", points=7, size=100, crashes=25)
 def survives_loss(subject: Subject, case: Case) -> Verdict:
     bed = Testbed(subject, case, is_joined=True)
-    deaf = bed.puppet(lambda it, query: len(it.inbox) > 2 and it.respond(query))
+    deaf = bed.puppet(
+        lambda puppet, query: len(puppet.inbox) > 2 and puppet.respond(query)
+    )
     pinged = bed.command("ping", deaf)
     published = bed.publish(20)
     bed.disrupt(crashed := bed.rng.sample(bed.peers, case["crashes"]), loss=0.2)
-    found = bed.count_found(published)
+    successes = bed.count_found(published)
     dead = {*map(where, crashed)}
-    results = bed.commands(f"find_node {one.me.id:040x}" for one in crashed[:10])
+    results = bed.commands(f"find_node {peer.me.id:040x}" for peer in crashed[:10])
     live = sum(dead.isdisjoint(result) for result in results if result)
     findings = [
-        _most(FINDS, found, 20, 0.8, "if 6.2 passes: what follows a timeout?"),
+        _most(FINDS, successes, 20, 0.8, "if 6.2 passes: what follows a timeout?"),
         _most("`find_node` gives only live nodes", live, 10, 0.8, "did each respond?"),
         _rule("`ping` succeeds if two queries are lost", _differs, pinged, [deaf]),
     ]
@@ -345,16 +369,18 @@ def survives_loss(subject: Subject, case: Case) -> Verdict:
 def evicts(subject: Subject, case: Case) -> Verdict:
     bed = Testbed(subject, case, is_joined=True)
     known = bed.command("table") or []
-    bed.disrupt(crashed := [one for one in bed.peers if where(one) in known][::2])
+    bed.disrupt(crashed := [peer for peer in bed.peers if where(peer) in known][::2])
     bed.wait(50 * bed.config.minute_s)
     sent = len(bed.sent())
     client = bed.client()
 
     def only_live() -> str:
-        given = {x for peer in bed.peers for x in _contacts(client, peer.me.id)}
-        dead = len(given & {*map(where, crashed)})
-        is_right = not dead and len(given) >= max(K // 2, len(crashed) - 1)
-        return "" if is_right else f"{dead} crashed nodes, {len(given) - dead} others"
+        named = {
+            contact for peer in bed.peers for contact in _contacts(client, peer.me.id)
+        }
+        dead = len(named & {*map(where, crashed)})
+        is_right = not dead and len(named) >= max(K // 2, len(crashed) - 1)
+        return "" if is_right else f"{dead} crashed nodes, {len(named) - dead} others"
 
     live = _rule("50 minutes later, it names live nodes and no crashed one", only_live)
     quiet = ask("it does not flood", sent <= 3000, "at most 3,000 datagrams", sent)
@@ -373,13 +399,13 @@ def _malformed_queries(bed: Testbed) -> str:
     odd_values: list[Any] = [-1, 65536, key[1:], key + b"x", [], {}]
     for data in (*INVALID, b"l" * 4000, b"d1:a" * 1000, b"le", b"de", b"i7e"):
         client.shout(data)
-    for (method, given), odd in product(methods.items(), odd_values):
+    for (method, arguments), odd in product(methods.items(), odd_values):
         query = {b"t": b"zz", b"y": b"q", b"q": method, b"a": {b"id": key}}
         for field in query:
             client.shout(bencode(query | {field: odd}))
-        for name in ("id", *given):
+        for name in ("id", *arguments):
             with suppress(RequestTimeout):
-                if client.ask(method, **given | {name: odd}).get(b"y") == b"r":
+                if client.ask(method, **arguments | {name: odd}).get(b"y") == b"r":
                     return f"it accepts {method.decode()} with {name} = {odd!r}"
         client.reply(b"get_peers", info_hash=key)
     return ""
@@ -412,7 +438,7 @@ def _malformed_responses(bed: Testbed) -> str:
         it.send(bencode({b"t": query.tid, b"y": kind, kind: values}))
 
     own = bed.node.me.id.to_bytes(20)
-    false_ids = [{b"id": one} for one in (own, own[1:], own + b"x")]
+    false_ids = [{b"id": node_id} for node_id in (own, own[1:], own + b"x")]
     changes = [7, {b"id": 7}, {b"token": [7]}, {b"nodes": [7] * 26}, {b"values": 7}]
     changes += [{b"values": [b"short", 7, [7] * 6]}, [202, b"busy"], [], *false_ids]
     published = bed.publish(len(changes) + 1)
@@ -429,7 +455,7 @@ def _malformed_responses(bed: Testbed) -> str:
         return f"{missed} lookups do not give exactly the announced peer"
     if None in bed.commands(f"announce {key:040x} 7001" for key in published):
         return "`announce` does not end in time"
-    strays = {one.peer for one in bed.sent()} - {*bed.journal.names.values()}
+    strays = {entry.peer for entry in bed.sent()} - {*bed.journal.names.values()}
     return f"it queries {min(strays)}, a truncated contact" if strays else ""
 
 
@@ -488,11 +514,15 @@ def _serve(subject: Subject, case: Case) -> tuple[Testbed, dict[int, str], int]:
 
 @hardening("9.1", "It finds peers for few bytes", points=20, kind="cost", size=200)
 def spends_little(subject: Subject, case: Case) -> Verdict:
-    bed, _, found = _serve(subject, case)
-    cost = sum(len(one.data) for one in bed.sent()) / max(found, 1)
+    bed, _, successes = _serve(subject, case)
+    cost = sum(len(entry.data) for entry in bed.sent()) / max(successes, 1)
     bands = Bands(((1.5, 1.0), (2.2, 0.6), (3.0, 0.3)), floor=0.0)
     finds = _most(
-        FINDS, found, LOOKUPS, 0.9, "if 6.2 passes: does a lookup give up too early?"
+        FINDS,
+        successes,
+        LOOKUPS,
+        0.9,
+        "if 6.2 passes: does a lookup give up too early?",
     )
     spends = Finding(
         "it sends few bytes for each peer found",

@@ -123,9 +123,9 @@ class Testbed:
         """Start a node on a /24 of its own, by default with a random id."""
         number = len(self.run.nodes)
         node_id = node_id or self.key()
-        at = f"127.13.{number}.1", self._port
-        self.journal.names[at] = name = self.run.scenario.name(number)
-        node = self.sim.add(name, protocol, at, config=config, node_id=node_id)
+        address = f"127.13.{number}.1", self._port
+        self.journal.names[address] = name = self.run.scenario.name(number)
+        node = self.sim.add(name, protocol, address, config=config, node_id=node_id)
         self.run.nodes.append(node)
         return node
 
@@ -167,7 +167,7 @@ class Testbed:
 
     def closest(self, key: int, among: Iterable[Any] = ()) -> list[Any]:
         """Return the K nodes closest to a key; by default among all peers."""
-        return sorted(among or self.peers, key=lambda one: one.me.id ^ key)[:K]
+        return sorted(among or self.peers, key=lambda node: node.me.id ^ key)[:K]
 
     def wait(self, seconds: float, until: Callable[[], object] = bool) -> None:
         """Let time pass until a condition holds; raise if the student's node fails."""
@@ -217,14 +217,16 @@ class Testbed:
     def disrupt(self, crashing: list[Any], loss: float = 0.0) -> None:
         """Crash some peers, and lose a share of all datagrams from now on."""
         self.sim.faults.link = Link(latency=Constant(LATENCY_S), loss=loss)
-        fates = [Fate(self.sim.now(), int(one.name[1:]), "kill") for one in crashing]
+        fates = [Fate(self.sim.now(), int(peer.name[1:]), "kill") for peer in crashing]
         self.run.scenario = self.run.scenario.but(fates=tuple(fates))
         for peer in crashing:
             peer.kill()
 
     def sent(self) -> list[Entry]:
         """Return all that the student's node has sent."""
-        return [one for one in self.journal.of("sent") if one.node == self.node.name]
+        return [
+            entry for entry in self.journal.of("sent") if entry.node == self.node.name
+        ]
 
     def _record(self, record: Any) -> None:
         if isinstance(record.event, Output) and (words := record.event.line.split()):

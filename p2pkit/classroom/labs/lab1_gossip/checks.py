@@ -89,7 +89,7 @@ def forwards_new_rumor(subject: Subject, case: Case) -> Verdict:
     fanout = case["fanout"]
     node = OneNode(push, config_of(case), NEIGHBORS, case.seed)
     sent = node.hear(0, Tell(RUMOR, 4))
-    tells = [one for one in sent if isinstance(one.message, Tell)]
+    tells = [packet for packet in sent if isinstance(packet.message, Tell)]
     different, at_random = _check_recipients(push, case)
     listing = listed(sent, node)
     findings = (
@@ -135,7 +135,7 @@ def ignores_duplicates(subject: Subject, case: Case) -> Verdict:
     first = node.hear(0, Tell(RUMOR, 1))
     again = node.hear(1, Tell(RUMOR, 7)) + node.hear(0, Tell(RUMOR, 1))
     other = node.hear(2, Tell(RUMOR_2, 0))
-    knows = [node.ask("knows", rumor_id(one)) for one in (RUMOR, RUMOR_2, b"nothing")]
+    knows = [node.ask("knows", rumor_id(body)) for body in (RUMOR, RUMOR_2, b"nothing")]
     findings = (
         ask(
             "a duplicate is not forwarded",
@@ -160,7 +160,7 @@ def ignores_duplicates(subject: Subject, case: Case) -> Verdict:
         ),
         _check_many_rumors(subject, case),
     )
-    if not first or any(isinstance(one.message, Tell) for one in again):
+    if not first or any(isinstance(packet.message, Tell) for packet in again):
         return Verdict(essential(findings, 0), case.seed, node.last_events())
     return Verdict(findings, case.seed, node.last_events())
 
@@ -277,7 +277,7 @@ def _check_recipients(push: type, case: Case) -> tuple[Finding, Finding]:
     for seed in seeds_of(case.seed, count):
         node = OneNode(push, config, NEIGHBORS, seed)
         sent = node.hear(0, Tell(RUMOR, 0))
-        peers = [one.to for one in sent if isinstance(one.message, Tell)]
+        peers = [packet.to for packet in sent if isinstance(packet.message, Tell)]
         chosen.update(peers)
         different = ask(
             "they are different peers, all of them contacts",
@@ -396,10 +396,10 @@ def sends_each_round(subject: Subject, case: Case) -> Verdict:
     node = _new_node(subject, "Monger", case)
     at_once = node.hear(0, Tell(RUMOR, 2))
     rounds = _run_own_rounds(node, case, ROUNDS)
-    tells = [one for one in rounds if _is_copy(one.message)]
+    tells = [packet for packet in rounds if _is_copy(packet.message)]
     miscounted = [tell for tell in tells if tell.message.hops != 3]
     again = node.hear(3, Tell(RUMOR, 9))
-    peers = {one.to for one in tells}
+    peers = {packet.to for packet in tells}
     known = Known(rumor_id(RUMOR))
     findings = (
         ask(
@@ -437,8 +437,9 @@ def sends_each_round(subject: Subject, case: Case) -> Verdict:
         ),
         ask(
             "only the sender of a duplicate gets Known",
-            [(one.to, one.message) for one in again] == [(node.neighbors[3], known)]
-            and all(one.message != known for one in at_once),
+            [(packet.to, packet.message) for packet in again]
+            == [(node.neighbors[3], known)]
+            and all(packet.message != known for packet in at_once),
             "Known(rumor) to neighbor 3",
             listed(at_once + again, node),
             "reply with Known to a rumor that you have, and to no other",
@@ -498,7 +499,7 @@ def _check_cooling(subject: Subject, case: Case, give_known: GiveKnown) -> Verdi
         ),
         ask(
             "a cold rumor is still known",
-            knows is True and [one.message for one in again] == [Known(rumor)],
+            knows is True and [packet.message for packet in again] == [Known(rumor)],
             "one Known, and no copy",
             listed(again, node),
             "" if after else "keep it in self.known: cold is not forgotten",
@@ -622,9 +623,9 @@ def _next_recipient(
     """Wait for a request, and return its recipient; None if none is sent."""
     step_s = config_of(case).round_s / STEPS_PER_ROUND
     for _ in range(ceil(within_s / step_s) + 1):
-        for one in node.wait(step_s):
-            if is_wanted(one.message):
-                return one.to
+        for packet in node.wait(step_s):
+            if is_wanted(packet.message):
+                return packet.to
     return None
 
 
@@ -645,14 +646,14 @@ def _check_two_rumors(subject: Subject, case: Case) -> Finding:
     node = _new_node(subject, "Monger", case)
     node.hear(0, Tell(RUMOR))
     node.hear(1, Tell(RUMOR_2))
-    told = set(_texts(_run_rounds(node, case, 2)))
+    texts = set(_texts(_run_rounds(node, case, 2)))
     return seen_in(
         node,
         ask(
             "two hot rumors are both sent",
-            told == {RUMOR, RUMOR_2},
+            texts == {RUMOR, RUMOR_2},
             "both texts within two rounds",
-            f"{len(told)} of 2 texts",
+            f"{len(texts)} of 2 texts",
             "spread each rumor by itself",
         ),
     )
@@ -663,15 +664,15 @@ def _counts_per_rumor(subject: Subject, case: Case, give_known: GiveKnown) -> Fi
     node.hear(0, Tell(RUMOR))
     node.hear(1, Tell(RUMOR_2))
     give_known(node, case, case["k"])
-    told = set(_texts(_run_rounds(node, case, 2)))
+    texts = set(_texts(_run_rounds(node, case, 2)))
     return seen_in(
         node,
         ask(
             "each rumor has its own count",
-            told == {RUMOR_2},
+            texts == {RUMOR_2},
             "only the other rumor is still sent",
-            f"sent: {', '.join(sorted(map(repr, told))) or 'nothing'}",
-            "" if RUMOR_2 in told else "count for each rumor, not for the station",
+            f"sent: {', '.join(sorted(map(repr, texts))) or 'nothing'}",
+            "" if RUMOR_2 in texts else "count for each rumor, not for the station",
         ),
     )
 
@@ -747,7 +748,7 @@ def _ignores_unknown_rumor(subject: Subject, case: Case) -> Finding:
         node,
         ask(
             UNKNOWN_RUMOR,
-            bool(sent) and all(_is_copy(one.message) for one in sent),
+            bool(sent) and all(_is_copy(packet.message) for packet in sent),
             "only the hot rumor is sent",
             listed(sent, node),
             "count only replies about a rumor that you spread",
@@ -810,7 +811,7 @@ def exchanges_digests(subject: Subject, case: Case) -> Verdict:
         node.hear(0, Tell(text))
     held_ids = tuple(sorted(map(rumor_id, (RUMOR, RUMOR_2))))
     sent = node.wait(4 * config_of(case).repair_s)
-    digests = [one.message for one in sent if isinstance(one.message, Digest)]
+    digests = [packet.message for packet in sent if isinstance(packet.message, Digest)]
     periodic = ask(
         "once a period it sends one peer the ids of all it holds, sorted",
         digests == [Digest(held_ids)] * 4,
@@ -834,7 +835,9 @@ def exchanges_digests(subject: Subject, case: Case) -> Verdict:
     findings.append(seen_in(node, silent))
     answered = _check_want(node, case)
     node._begin_case()
-    findings += [seen_in(node, one) for one in _check_digest_reply(node, held_ids)]
+    findings += [
+        seen_in(node, finding) for finding in _check_digest_reply(node, held_ids)
+    ]
     findings += [answered, _check_digest_recipients(subject, case)]
     if periodic.holds:  # or a late digest would fail it too
         findings.append(_check_later_repairs(subject, case))
@@ -889,7 +892,9 @@ def _check_want(node: OneNode, case: Case) -> Finding:
     """Answer the next digest with a request for one known and one unknown rumor."""
     node._begin_case()
     period_s = config_of(case).repair_s
-    peer = _next_recipient(node, case, period_s, lambda one: isinstance(one, Digest))
+    peer = _next_recipient(
+        node, case, period_s, lambda message: isinstance(message, Digest)
+    )
     wanted = node.hear(peer or 0, Want((rumor_id(RUMOR), rumor_id(RUMOR_3))))
     finding = ask(
         "a Want is answered with the requested rumors that the node holds",
@@ -907,13 +912,13 @@ def _check_digest_reply(
     """Check the reply to a digest that lists one known rumor and one unknown one."""
     third = rumor_id(RUMOR_3)
     mixed = node.hear(2, Digest(tuple(sorted((held_ids[0], third)))))
-    asked = [one.message for one in mixed if isinstance(one.message, Want)]
+    asked = [packet.message for packet in mixed if isinstance(packet.message, Want)]
     sent = listed(mixed, node)
-    told = [*map(rumor_id, _texts(mixed))]
+    sent_ids = [*map(rumor_id, _texts(mixed))]
     return (
         Finding(
             "it sends exactly the rumors that the peer lacks",
-            ((held_ids[1] in told) + (told == [held_ids[1]])) / 2,
+            ((held_ids[1] in sent_ids) + (sent_ids == [held_ids[1]])) / 2,
             "one Tell of the text that the digest lacks",
             sent,
             "for each id that we hold and they do not: Tell",
@@ -980,8 +985,8 @@ def idle_message_cost(subject: Subject, case: Case) -> Verdict:
         most_messages=100 * nodes * IDLE_PERIODS,
     )
     run = play_whole(repair, scenario)
-    sent = [one for one in run.journal.of("sent") if one.at_s >= SETTLED_S]
-    digests = sum(isinstance(one.message, Digest) for one in sent)
+    sent = [entry for entry in run.journal.of("sent") if entry.at_s >= SETTLED_S]
+    digests = sum(isinstance(entry.message, Digest) for entry in sent)
     due = nodes * IDLE_PERIODS
     finding = Finding(
         "once converged, a node sends only one digest per period",
@@ -1035,7 +1040,7 @@ def partition_scenario(case: Case, seed: int) -> Scenario:
 
 def _texts(sent: list[Said]) -> list[bytes]:
     """Return the rumors of the `Tell` messages, in order."""
-    return [one.message.body for one in sent if isinstance(one.message, Tell)]
+    return [packet.message.body for packet in sent if isinstance(packet.message, Tell)]
 
 
 def _links(case: Case, seed: int) -> topologies.Links:
@@ -1191,8 +1196,10 @@ def _deliveries(run: Run) -> set[tuple[str, bytes]]:
     """Return (node, rumor) for every rumor that a node published or received."""
     began = {(run.scenario.name(act.node), act.args[0]) for act in run.scenario.acts}
     texts = {text for _, text in began}
-    heard = {(one.node, one.message.body) for one in run.journal.of("heard", Tell)}
-    return began | {one for one in heard if one[1] in texts}
+    heard = {
+        (entry.node, entry.message.body) for entry in run.journal.of("heard", Tell)
+    }
+    return began | {delivery for delivery in heard if delivery[1] in texts}
 
 
 # Questions 5.1 to 5.4: about the student's own run, which is repeated here.
@@ -1227,7 +1234,7 @@ def longest_path(subject: Subject, case: Case) -> Verdict:
     run = _checked_own_run(subject, case)
     first = run.journal.first_heard(Tell)
     first.pop(run.names[0], None)
-    truth = max(one.message.hops for one in first.values())
+    truth = max(entry.message.hops for entry in first.values())
     return exact(subject, case, "answer_2", truth, "hops to the farthest station")
 
 

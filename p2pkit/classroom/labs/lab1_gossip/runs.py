@@ -69,5 +69,5 @@ def spread_overlay(
     heard = informed(run)
     first = run.journal.first_heard(Tell)
     groups = {n: "informed" if n in heard else "not reached" for n in run.names}
-    links = tuple((one.peer, name) for name, one in first.items())
+    links = tuple((entry.peer, name) for name, entry in first.items())
     return Overlay(f"{title}: {len(heard)} of {len(groups)}", groups, links)

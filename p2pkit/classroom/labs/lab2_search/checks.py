@@ -92,14 +92,14 @@ def forwards_query(subject: Subject, case: Case) -> Verdict:
     findings = (
         ask(
             "a query is forwarded to every other neighbor",
-            set(others) <= {one.to for one in sent},
+            set(others) <= {packet.to for packet in sent},
             f"{NEIGHBORS - 1} neighbors",
             listed(sent, node),
             FORWARD_HINT,
         ),
         ask(
             "but not back to the one it came from, and nowhere else",
-            bool(sent) and {one.to for one in sent} <= set(others),
+            bool(sent) and {packet.to for packet in sent} <= set(others),
             "no echo",
             listed(sent, node),
             FORWARD_HINT,
@@ -107,8 +107,8 @@ def forwards_query(subject: Subject, case: Case) -> Verdict:
         ask(
             "once to each, with a TTL of one less and one hop more",
             bool(sent)
-            and len(sent) == len({one.to for one in sent})
-            and all(one.message == _query(ttl=3, hops=3) for one in sent),
+            and len(sent) == len({packet.to for packet in sent})
+            and all(packet.message == _query(ttl=3, hops=3) for packet in sent),
             "ttl=3, hops=3 for what came with ttl=4, hops=2",
             listed(sent, node),
             "change the TTL and the hops, and nothing else" if sent else "",
@@ -181,7 +181,11 @@ def sends_hit(subject: Subject, case: Case) -> Verdict:
     sent = node.hear(0, _query(ttl=4, hops=2))
     again = node.hear(1, _query(ttl=4, hops=2))
     near = node.hear(2, _query(OTHER_ID, ttl=1, hops=6))
-    hits = [(one.to, one.message) for one in sent if isinstance(one.message, Hit)]
+    hits = [
+        (packet.to, packet.message)
+        for packet in sent
+        if isinstance(packet.message, Hit)
+    ]
     forwarded = len(sent) - len(hits)
     findings = (
         ask(
@@ -207,7 +211,7 @@ def sends_hit(subject: Subject, case: Case) -> Verdict:
         ),
         ask(
             "a query with a TTL of 1 gets a hit too",
-            [one.message for one in near] == [Hit(TITLE, 7)],
+            [packet.message for packet in near] == [Hit(TITLE, 7)],
             "a hit alone",
             listed(near, node),
             _hit_advice(near, 7) if near else _NO_HIT_HINT,
@@ -387,10 +391,10 @@ def _check_origin_query(subject: Subject, case: Case) -> Finding:
     sent = _start_search(node)
     me = node.ctx.me.address
     right = [
-        isinstance(one.message, Query)
-        and (one.message.text, one.message.asker) == (TITLE, me)
-        and (one.message.ttl, one.message.hops) == (config_of(case).ttl, 0)
-        for one in sent
+        isinstance(packet.message, Query)
+        and (packet.message.text, packet.message.asker) == (TITLE, me)
+        and (packet.message.ttl, packet.message.hops) == (config_of(case).ttl, 0)
+        for packet in sent
     ]
     return seen_in(
         node,
@@ -398,7 +402,7 @@ def _check_origin_query(subject: Subject, case: Case) -> Finding:
             "the origin sends to all neighbors, with its own address and the full TTL",
             bool(right)
             and all(right)
-            and [one.to for one in sent] == list(node.neighbors),
+            and [packet.to for packet in sent] == list(node.neighbors),
             f"{NEIGHBORS} times Query(id, text, me, ttl={config_of(case).ttl}, hops=0)",
             listed(sent, node),
             "make one query, and send it in the order of `self.contacts`",
@@ -407,7 +411,7 @@ def _check_origin_query(subject: Subject, case: Case) -> Finding:
 
 
 def _reply_to_own_query(node: OneNode) -> list[Said]:
-    own = [one.message for one in _start_search(node)]
+    own = [packet.message for packet in _start_search(node)]
     if not own or not isinstance(own[0], Query):
         return []
     back = own[0]
@@ -427,7 +431,7 @@ def _topologies(case: Case) -> dict[str, Links]:
 
 
 def _recipients_overlay(node: OneNode, sent: list[Said]) -> Overlay:
-    asked = {node.name_of(one.to) for one in sent}
+    asked = {node.name_of(packet.to) for packet in sent}
     names = [node.name_of(neighbor) for neighbor in node.neighbors]
     groups = {name: "asked" if name in asked else "not asked" for name in names}
     links = tuple(("your node", name) for name in names if name in asked)
@@ -452,7 +456,7 @@ def expands_ring(subject: Subject, case: Case) -> Verdict:
     node = OneNode(ring, config, RING_NEIGHBORS, case.seed)
     rings = [_start_search(node), *(node.wait(config.patience_s) for _ in config.ttls)]
     after = node.wait(10 * config.patience_s)
-    ttls = [[one.message.ttl for one in sent[:1]] for sent in rings if sent]
+    ttls = [[packet.message.ttl for packet in sent[:1]] for sent in rings if sent]
     ids = [sent[0].message.id for sent in rings if sent]
     findings = (
         ask(
@@ -467,7 +471,7 @@ def expands_ring(subject: Subject, case: Case) -> Verdict:
             "each ring reaches farther",
             ttls == [[ttl] for ttl in config.ttls],
             f"TTLs {list(config.ttls)}",
-            f"TTLs {[one for ttl in ttls for one in ttl]}",
+            f"TTLs {[ttl for ring_ttls in ttls for ttl in ring_ttls]}",
             "use the configured TTLs, in order",
         ),
         ask(
@@ -498,25 +502,25 @@ def ring_message_cost(subject: Subject, case: Case) -> Verdict:
     ring = subject.protocol("Ring", SPEC)
     runs = case["runs"]
     searches = [_search(ring, case, seed) for seed in seeds_of(case.seed, runs)]
-    found = sum(map(_found, searches))
+    successes = sum(map(_found, searches))
     spent = sum(search.run.journal.count("sent", Query) for search in searches)
     costs = [_ring_costs(case, search) for search in searches]
     ideal, flood = map(sum, zip(*costs, strict=True))
     findings = (
         ask(
             "it finds a title that exists",
-            found == runs,
+            successes == runs,
             f"a hit in each of {runs} searches",
-            f"in {found}",
+            f"in {successes}",
             "pass 1.1 to 2.1 first: they show where a query or a hit gets lost",
         ),
         Finding(
             "it sends the messages of the rings that it needs, and no others",
-            COST_BANDS.share(spent, ideal) if found == runs else 0.0,
+            COST_BANDS.share(spent, ideal) if successes == runs else 0.0,
             f"{ideal:,} messages in {runs} searches; floods would take {flood:,}",
             f"{spent:,} messages",
             "if 1.1 to 2.1 pass: does a ring start before the last has ended?"
-            if found == runs
+            if successes == runs
             else "",
             2.0,
         ),
@@ -664,7 +668,7 @@ def forwards_walker(subject: Subject, case: Case) -> Verdict:
     for seed in seeds_of(case.seed, TRIALS):
         other = _walker(subject, case, seed)
         onward = other.hear(2, Walk(TITLE, ORIGIN, 5))
-        names = {other.name_of(one.to) for one in onward}
+        names = {other.name_of(packet.to) for packet in onward}
         chosen |= names
         went_back = other if "neighbor 2" in names else went_back
     end = OneNode(subject.protocol("Walkers", SPEC), config_of(case), 1, case.seed)
@@ -672,7 +676,7 @@ def forwards_walker(subject: Subject, case: Case) -> Verdict:
     findings = (
         ask(
             "a walker goes on to one neighbor, a step less and a hop more",
-            [one.message for one in sent] == [Walk(TITLE, ORIGIN, 4, 4)],
+            [packet.message for packet in sent] == [Walk(TITLE, ORIGIN, 4, 4)],
             "one Walk(steps=4, hops=4) for what came with steps=5, hops=3",
             listed(sent, node),
             "send one copy, with both counts updated",
@@ -692,7 +696,7 @@ def forwards_walker(subject: Subject, case: Case) -> Verdict:
             end,
             ask(
                 "unless there is no other way",
-                [one.to for one in turned] == list(end.neighbors),
+                [packet.to for packet in turned] == list(end.neighbors),
                 "back at a dead end",
                 listed(turned, end),
                 "without others, the sender is the only choice",
@@ -736,7 +740,8 @@ def walker_terminates(subject: Subject, case: Case) -> Verdict:
         ),
         ask(
             "where the title is, it ends with a hit",
-            [(one.to, one.message) for one in at_holder] == [(ORIGIN, Hit(TITLE, 4))],
+            [(packet.to, packet.message) for packet in at_holder]
+            == [(ORIGIN, Hit(TITLE, 4))],
             "one Hit(text, hops=4) to the asker, and no walker",
             listed(at_holder, node),
             _hit_advice(at_holder, 4),
@@ -744,7 +749,7 @@ def walker_terminates(subject: Subject, case: Case) -> Verdict:
         deduction(
             ask(
                 "it finds the title with its last step too",
-                any(isinstance(one.message, Hit) for one in at_last),
+                any(isinstance(packet.message, Hit) for packet in at_last),
                 "a Hit for what came with steps=1",
                 listed(at_last, node),
                 "look at the shelf first, and then at the steps",
@@ -754,7 +759,7 @@ def walker_terminates(subject: Subject, case: Case) -> Verdict:
             asker,
             ask(
                 "the origin sends all walkers, each with all its steps",
-                [one.message for one in sent]
+                [packet.message for packet in sent]
                 == [Walk(TITLE, me, config.steps, 0)] * config.walkers,
                 f"{config.walkers} times Walk(text, me, steps={config.steps}, hops=0)",
                 listed(sent, asker),
@@ -823,14 +828,16 @@ def walker_message_cost(subject: Subject, case: Case) -> Verdict:
     walkers = subject.protocol("Walkers", SPEC)
     runs = case["runs"]
     searches = [_search(walkers, case, seed) for seed in seeds_of(case.seed, runs)]
-    found = sum(map(_found, searches))
+    successes = sum(map(_found, searches))
     ideal = 0.0
     hits = 0.0
     spent = sum(search.run.journal.count("sent", Walk) for search in searches)
     for run, asker, holders in searches:
         model = _ideal_searches(case, run.scenario.seed, asker)
-        ideal += fmean(sum(_steps_to(holders, x) for x in paths) for paths in model)
-        hits += fmean(any(x in holders for x in chain(*paths)) for paths in model)
+        ideal += fmean(
+            sum(_steps_to(holders, path) for path in paths) for paths in model
+        )
+        hits += fmean(any(node in holders for node in chain(*paths)) for paths in model)
     # The bands are wide enough that ideal walkers pass with few searches.
     first = 1 + DEVIATIONS * COST_STDDEV / sqrt(runs)
     bands = Bands(((first, 1.0), (1.4 * first, 0.5), (2.0 * first, 0.2)), floor=0.3)
@@ -840,14 +847,14 @@ def walker_message_cost(subject: Subject, case: Case) -> Verdict:
     findings = (
         ask(
             "walkers find it as often as random walkers do",
-            found >= least,
+            successes >= least,
             f"in about {hits:.0f} of {runs} searches, and at least {least}",
-            f"in {found}",
+            f"in {successes}",
             "does a walker look at the shelf wherever it comes?",
         ),
         Finding(
             "they send as many messages as random walkers do",
-            bands.share(spent, ideal) if found >= least else 0.0,
+            bands.share(spent, ideal) if successes >= least else 0.0,
             bands.says(ideal, f"messages in {runs} searches"),
             f"{spent:,} messages",
             "a walker stops where it finds the title",
@@ -881,7 +888,7 @@ def _ideal_searches(case: Case, seed: int, asker: int) -> list[list[list[int]]]:
 
 def _steps_to(holders: list[int], path: list[int]) -> int:
     """Return the steps that a walker takes, if it stops at the first holder."""
-    return next((i for i, one in enumerate(path, 1) if one in holders), len(path))
+    return next((i for i, node in enumerate(path, 1) if node in holders), len(path))
 
 
 def _walk(graph: Any, asker: int, max_steps: int, rng: Rng) -> list[int]:
@@ -890,7 +897,9 @@ def _walk(graph: Any, asker: int, max_steps: int, rng: Rng) -> list[int]:
     before = -1
     here = asker
     for _ in range(max_steps):
-        others = [one for one in graph[here] if one != before] or [*graph[here]]
+        others = [neighbor for neighbor in graph[here] if neighbor != before] or [
+            *graph[here]
+        ]
         before = here
         here = rng.choice(others)
         reached.append(here)
@@ -913,8 +922,10 @@ def is_deterministic(subject: Subject, case: Case) -> Verdict:
     findings = []
     for name, changes in ("Flood", {"ttl": UNLIMITED_TTL}), ("Walkers", {"steps": 20}):
         scenario = search(links, case.seed, config_of(case, **changes), asker)
-        found = same_again(subject.protocol(name, SPEC), scenario)
-        findings.append(msgspec.structs.replace(found, claim=f"{name}: {found.claim}"))
+        finding = same_again(subject.protocol(name, SPEC), scenario)
+        findings.append(
+            msgspec.structs.replace(finding, claim=f"{name}: {finding.claim}")
+        )
     return Verdict(tuple(findings), case.seed)
 
 

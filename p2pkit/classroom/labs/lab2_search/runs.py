@@ -67,17 +67,17 @@ def was_found(run: Run, asker: int) -> bool:
     shares = [act for act in run.scenario.acts if act.verb == "share"]
     holders = {run.scenario.name(act.node) for act in shares}
     came = any(
-        one.node == run.names[asker]
-        and one.peer in holders
-        and one.message.text == TITLE
-        for one in run.journal.of("heard", Hit)
+        entry.node == run.names[asker]
+        and entry.peer in holders
+        and entry.message.text == TITLE
+        for entry in run.journal.of("heard", Hit)
     )
     return came and run.ask(asker, "found", TITLE) > 0
 
 
 def visited(run: Run, asker: int) -> set[str]:
     """Return the nodes that the walkers visited, including the origin."""
-    return {run.names[asker], *(one.node for one in run.journal.of("heard", Walk))}
+    return {run.names[asker], *(entry.node for entry in run.journal.of("heard", Walk))}
 
 
 def query_overlay(run: Run, asker: int, title: str) -> Overlay:
@@ -85,5 +85,5 @@ def query_overlay(run: Run, asker: int, title: str) -> Overlay:
     first = {**run.journal.first_heard(Walk), **run.journal.first_heard(Query)}
     groups = {n: "asked" if n in first else "not asked" for n in run.names}
     groups[run.names[asker]] = "asker"
-    links = tuple((one.peer, name) for name, one in first.items())
+    links = tuple((entry.peer, name) for name, entry in first.items())
     return Overlay(f"{title}: {len(first)} of {len(groups)}", groups, links)

@@ -147,10 +147,10 @@ def hands_over_keys(subject: Subject, case: Case) -> Verdict:
         "where the new node is before zero, the owner after": -1,
         "where the new node is after zero": 0,
     }
-    for claim, at in indexes.items():
-        before = ids[at - 1]
-        new = ids[at]
-        owner = ids[at + 1]
+    for claim, index in indexes.items():
+        before = ids[index - 1]
+        new = ids[index]
+        owner = ids[index + 1]
         held = _keys(before, owner, bits, rng)
         right = [key for key in held if _is_within(key, before, new, bits)]
         got = subject.call("handed_over", held, new, owner, before, bits)
@@ -258,11 +258,11 @@ class Harness:
             member, wire.config_of(case), FAKE_PEERS, case.seed, 1, self.id
         )
         self.after = [
-            Contact(one, self.node.neighbors[number])
-            for number, one in enumerate(ids[place:] + ids[:place])
+            Contact(node_id, self.node.neighbors[number])
+            for number, node_id in enumerate(ids[place:] + ids[:place])
         ]
         self.me = Contact(self.id, self.node.ctx.me.address)
-        self.node._peer_ids = {one.address: one.id for one in self.after}
+        self.node._peer_ids = {contact.address: contact.id for contact in self.after}
         self.text = wire.config_of(case)._id_format().text
         join = self._join_request()
         owner = self.after[0]
@@ -281,10 +281,10 @@ class Harness:
         """Wait for an `Ask` to `sender` and answer it; return the member's reaction."""
         self.node._begin_case()
         for _ in range(STEPS):
-            for one in self.node.wait(STEP_S):
-                if isinstance(one.message, wire.Ask) and one.to == sender.address:
+            for packet in self.node.wait(STEP_S):
+                if isinstance(packet.message, wire.Ask) and packet.to == sender.address:
                     reply = wire.Neighbors(
-                        one.message.tag, sender, before, tuple(after)
+                        packet.message.tag, sender, before, tuple(after)
                     )
                     return self.node.hear(sender.address, reply)
         return []
@@ -302,9 +302,9 @@ class Harness:
         return new
 
     def _join_request(self) -> wire.Find:
-        for one in self.node.take():
-            if isinstance(one.message, wire.Find):
-                return one.message
+        for packet in self.node.take():
+            if isinstance(packet.message, wire.Find):
+                return packet.message
         reason = "it did not join: leave `bootstrap` of the base class as it is"
         raise LabError(reason)
 
@@ -391,7 +391,7 @@ def stabilizes(subject: Subject, case: Case) -> Verdict:
                 ask(
                     f"a node in between becomes the successor, and is notified{where}",
                     successor == new.id
-                    and [(one.to, one.message) for one in got]
+                    and [(packet.to, packet.message) for packet in got]
                     == [(new.address, wire.Notify(harness.me))],
                     f"successor {harness.text(new.id)}, and Notify(me) to it alone",
                     f"successor {harness.text(successor)}; {listed(got, harness.node)}",
@@ -450,7 +450,7 @@ def _expect_message(
     claim: str, got: list[Said], harness: Harness, message: Any, to: Contact,
     weight: float = 1.0,
 ) -> Finding:  # fmt: skip
-    holds = [(one.to, one.message) for one in got] == [(to.address, message)]
+    holds = [(packet.to, packet.message) for packet in got] == [(to.address, message)]
     own, successor = map(harness.text, (harness.id, harness.after[0].id))
     finding = ask(
         claim,
@@ -473,7 +473,7 @@ def _check_single_node(ring: type[Any], case: Case) -> Finding:
         node,
         ask(
             "a single node owns every key",
-            [(one.to, one.message) for one in got]
+            [(packet.to, packet.message) for packet in got]
             == [(asker.address, wire.Found(3, 40, me, 0))],
             "Found with this member as the owner",
             listed(got, node),
@@ -490,7 +490,7 @@ def _keeps_successor(
     finding = ask(
         claim,
         successor == first.id
-        and [(one.to, one.message) for one in got]
+        and [(packet.to, packet.message) for packet in got]
         == [(first.address, wire.Notify(harness.me))],
         f"successor {harness.text(first.id)} stays, and receives Notify(me)",
         f"successor {harness.text(successor)}; {listed(got, harness.node)}",
@@ -506,8 +506,12 @@ def _check_retransmission(ring: type[Any], case: Case) -> Finding:
     config = wire.config_of(case)
     harness.node._begin_case()
     sent = harness.node.wait(2 * config.stabilize_s)
-    times_s = [one.at_s for one in sent if isinstance(one.message, wire.Ask)]
-    in_round = [x for x in times_s if x < times_s[0] + config.stabilize_s - STEP_S]
+    times_s = [packet.at_s for packet in sent if isinstance(packet.message, wire.Ask)]
+    in_round = [
+        time_s
+        for time_s in times_s
+        if time_s < times_s[0] + config.stabilize_s - STEP_S
+    ]
     finding = seen_in(
         harness.node,
         ask(
@@ -628,15 +632,15 @@ def _answer_fingers(harness: Harness, bits: int, delay_s: float = 0.0) -> list[i
     """Answer the member's finger lookups; return the keys that it looked up."""
     asked: list[int] = []
     replies: list[tuple[float, wire.Found]] = []  # with the time when each is due
-    ids = {one.id: one for one in [*harness.after, harness.me]}
+    ids = {contact.id: contact for contact in [*harness.after, harness.me]}
     for _ in range(6 * bits):
-        for one in harness.node.wait(STEP_S):
-            message = one.message
+        for packet in harness.node.wait(STEP_S):
+            message = packet.message
             if isinstance(message, wire.Find) and message.asker == harness.me:
                 asked.append(message.key)
                 owner = ids[owner_of(message.key, ids)]
                 found = wire.Found(message.tag, message.key, owner, 2)
-                replies.append((one.at_s + delay_s, found))
+                replies.append((packet.at_s + delay_s, found))
             elif isinstance(message, wire.Ask):
                 first = harness.after[0]
                 reply = wire.Neighbors(
@@ -650,7 +654,7 @@ def _answer_fingers(harness: Harness, bits: int, delay_s: float = 0.0) -> list[i
 
 
 def _check_fingers(harness: Harness, asked: list[int], bits: int) -> list[Finding]:
-    ids = [one.id for one in [*harness.after, harness.me]]
+    ids = [contact.id for contact in [*harness.after, harness.me]]
     starts = [(harness.id + (1 << i)) % harness.size for i in range(bits)]
     far = [i for i in range(bits) if owner_of(starts[i], ids) != harness.after[0].id]
     fingers = harness.table()["fingers"]
@@ -685,8 +689,12 @@ def _check_fingers(harness: Harness, asked: list[int], bits: int) -> list[Findin
 def _closest(harness: Harness, key: int, known: set[int]) -> Contact:
     """Return the known member that most closely precedes the key."""
     way = (key - harness.id) % harness.size
-    inside = [x for x in harness.after if 0 < (x.id - harness.id) % harness.size < way]
-    return [one for one in inside if one.id in known][-1]
+    inside = [
+        contact
+        for contact in harness.after
+        if 0 < (contact.id - harness.id) % harness.size < way
+    ]
+    return [contact for contact in inside if contact.id in known][-1]
 
 
 # Simulated rings whose members join, crash and look up keys, in virtual time.
@@ -760,7 +768,7 @@ def pick_victims(plan: JoinPlan, length: int, seed: int) -> list[int]:
     order = order[turn:] + order[:turn]
     chosen = order[2 : 2 + length - 1]
     alone = order[2 + length + 2 :: 5]
-    return [one for one in [*chosen, *alone] if one != 0]
+    return [number for number in [*chosen, *alone] if number != 0]
 
 
 @dataclass
@@ -817,7 +825,7 @@ def _has_closed(ring: RingObservation) -> bool:
 def _is_connected(run: Run, plan: JoinPlan, now_s: float) -> bool:
     """Return whether one successor cycle holds all but the most recent joiners."""
     old = [i for i in range(plan.one_by_one) if SPACING_S * i < now_s - 5 * SPACING_S]
-    number_of = {one: number for number, one in enumerate(plan.ids)}
+    number_of = {node_id: number for number, node_id in enumerate(plan.ids)}
     met = {0}
     here = 0
     for _ in plan.ids:
@@ -888,13 +896,15 @@ def _full_lists(run: Run, length: int) -> float:
 def count_correct(run: Run, acts: Sequence[int] = (), alive: Sequence[int] = ()) -> int:
     """Return how many lookups found the true owner among the live members."""
     ids = [run.scenario.ids[number] for number in alive or run.alive]
-    found = {(node, one.tag): one for _, node, one in run.events(wire.Located)}
+    located = {(node, event.tag): event for _, node, event in run.events(wire.Located)}
     right = 0
     for act in acts or range(len(run.scenario.acts)):
         asked = run.scenario.acts[act]
-        one = found.get((run.scenario.name(asked.node), run.results.get(act, 0)))
+        event = located.get((run.scenario.name(asked.node), run.results.get(act, 0)))
         key = asked.args[0]
-        right += one is not None and one.key == key and one.owner == owner_of(key, ids)
+        right += (
+            event is not None and event.key == key and event.owner == owner_of(key, ids)
+        )
     return right
 
 
@@ -915,8 +925,8 @@ def mean_hops(run: Run) -> float:
     acts = run.scenario.acts
     asked = {(ids[act.node], run.results.get(i)) for i, act in enumerate(acts)}
     finds = sum(
-        (one.message.asker.id, one.message.tag) in asked
-        for one in run.journal.of("sent", wire.Find)
+        (entry.message.asker.id, entry.message.tag) in asked
+        for entry in run.journal.of("sent", wire.Find)
     )
     return finds / len(acts)
 
@@ -925,7 +935,7 @@ def ring_overlay(run: Run, alive: Sequence[int] = ()) -> Overlay:
     """Return a picture of the members around the ring at the end of a run."""
     ids = run.scenario.ids
     alive = alive or run.alive
-    number_of = {one: number for number, one in enumerate(ids)}
+    number_of = {node_id: number for number, node_id in enumerate(ids)}
     after = successors_of(ids[number] for number in alive)
     groups = {}
     links = []
@@ -953,10 +963,13 @@ def ring_overlay(run: Run, alive: Sequence[int] = ()) -> Overlay:
 def forms_one_ring(subject: Subject, case: Case) -> Verdict:
     ring = subject.protocol("Ring", wire.SPEC)
     rate, watched = success_rate(case, partial(grow_ring, ring, case), _has_closed, 0.7)
-    seeds = [one.run.scenario.seed for one in watched[:3]]
-    last = worst(watched, lambda one: _has_closed(one) - bool(one.broke_s) / 2).run
+    seeds = [observation.run.scenario.seed for observation in watched[:3]]
+    last = worst(
+        watched,
+        lambda observation: _has_closed(observation) - bool(observation.broke_s) / 2,
+    ).run
     closed_s = join_plan(case, case.seed).joined_s + CLOSE_ROUNDS
-    runs = [run_lookups(ring, case, x, closed_s, 40) for x in seeds]
+    runs = [run_lookups(ring, case, seed, closed_s, 40) for seed in seeds]
     right = sum(map(count_correct, runs))
     asked = 40 * len(seeds)
     findings = (
@@ -970,7 +983,7 @@ def forms_one_ring(subject: Subject, case: Case) -> Verdict:
         ),
         ask(
             "the ring stays connected while nodes join",
-            not any(one.broke_s for one in watched),
+            not any(observation.broke_s for observation in watched),
             "an unbroken ring at any time",
             _first_break(watched),
             "never give up a successor for one further away",
@@ -1045,17 +1058,16 @@ def survives_crashes(subject: Subject, case: Case) -> Verdict:
         _check_successor_list(lasting, case),
         apart(EVICTION_CLAIM, lambda: _check_timeout(lasting, case)),
     )
-    if not all(
-        rule.holds for rule in rules
-    ):  # whole rings would only obscure the cause
+    if not all(rule.holds for rule in rules):
+        # Running whole rings would only obscure the cause.
         return Verdict(essential(rules, 0, 1), case.seed)
     crash = partial(run_crashes, lasting, case)
     probability = case.given.get("odds", 0.7)
     rate, healed = success_rate(case, crash, _has_closed, probability)
-    runs = [one.run for one in healed]
+    runs = [observation.run for observation in healed]
     last = worst(healed, _has_closed).run
     right = sum(map(count_correct, runs))
-    of = sum(len(x.scenario.acts) for x in runs)
+    of = sum(len(run.scenario.acts) for run in runs)
     length = [_full_lists(run, case["successors"]) for run in runs]
     findings = (
         _rate_finding(
@@ -1098,7 +1110,7 @@ def _check_successor_list(lasting: type[Any], case: Case) -> Finding:
         (new, rest, [new, first, *rest]),
     ):
         harness.neighbors(first, before, theirs[: case["successors"]])
-        right = [one.id for one in expected[: case["successors"]]]
+        right = [contact.id for contact in expected[: case["successors"]]]
         if (got := harness.table()["successors"]) != right:
             wrong = f"{harness.text(got)} instead of {harness.text(right)}"
             break
@@ -1145,7 +1157,9 @@ def _check_timeout(lasting: type[Any], case: Case) -> Finding:
     first, second = harness.after[:2]
     _answer_fingers(harness, case["bits"])
     fingers = {
-        n: one for n, one in harness.table()["fingers"].items() if one != first.id
+        n: finger
+        for n, finger in harness.table()["fingers"].items()
+        if finger != first.id
     }
     harness.node._begin_case()
     for _ in range(3 * STEPS):
@@ -1153,8 +1167,8 @@ def _check_timeout(lasting: type[Any], case: Case) -> Finding:
             harness.node.wait(STEP_S)
     table = harness.table()
     # A pending lookup may already have replaced a dropped finger with the new owner.
-    kept = {n: one for n, one in table["fingers"].items() if n in fingers}
-    added = {one for n, one in table["fingers"].items() if n not in fingers}
+    kept = {n: finger for n, finger in table["fingers"].items() if n in fingers}
+    added = {finger for n, finger in table["fingers"].items() if n not in fingers}
     text = harness.text
     finding = ask(
         EVICTION_CLAIM,
@@ -1212,16 +1226,16 @@ def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
     rounds = [range(i, i + UDP_LOOKUPS) for i in range(0, len(acts), UDP_LOOKUPS)]
 
     def state(run: Run) -> tuple[int, bool]:
-        correct = max(count_correct(run, one, range(nodes)) for one in rounds)
+        correct = max(count_correct(run, lookups, range(nodes)) for lookups in rounds)
         return correct, is_closed(run, range(nodes))
 
     run = on_sockets(lasting, scenario, lambda run: state(run) == (UDP_LOOKUPS, True))
-    found, closed = state(run)
+    right, closed = state(run)
     finding = ask(
         f"{nodes} members on sockets close their ring, and lookups find owners",
-        closed and found == UDP_LOOKUPS,
+        closed and right == UDP_LOOKUPS,
         f"a closed ring, {UDP_LOOKUPS} lookups right",
-        f"{'a closed' if closed else 'no closed'} ring, {found} lookups right",
+        f"{'a closed' if closed else 'no closed'} ring, {right} lookups right",
         "if the checks in virtual time pass: does it need messages in a certain order?",
     )
     return verdict_on(run, [finding], ring_overlay(run, range(nodes)))
@@ -1247,10 +1261,10 @@ def _rate_finding(claim: str, rate: Rate, hint: str, weight: float) -> Finding:
 
 
 def _first_break(watched: Sequence[RingObservation]) -> str:
-    for one in watched:
-        if one.broke_s is not None:
-            seed = one.run.scenario.seed
-            return f"broken at T={one.broke_s:.2f} in the run with seed {seed}"
+    for observation in watched:
+        if observation.broke_s is not None:
+            seed = observation.run.scenario.seed
+            return f"broken at T={observation.broke_s:.2f} in the run with seed {seed}"
     return f"unbroken in {len(watched)} runs"
 
 
@@ -1275,12 +1289,12 @@ def own_run(subject: Subject, case: Case) -> Run:
     ids = dict(zip(run.names, run.scenario.ids, strict=True))
     before = successors_of(ids.values())
     after = successors_of(run.scenario.ids[number] for number in run.alive)
-    for one in run.journal.of("sent", wire.Ask):  # each goes to the current successor
-        right = (before if one.at_s < crash_s else after).get(ids[one.node])
-        if ids.get(one.peer) == right:
-            run.label(one.node, "correct successor", "blue", one.at_s)
-        elif one.at_s > joined_s:
-            run.label(one.node, "dead or wrong successor", "orange", one.at_s)
+    for entry in run.journal.of("sent", wire.Ask):  # each goes to the current successor
+        right = (before if entry.at_s < crash_s else after).get(ids[entry.node])
+        if ids.get(entry.peer) == right:
+            run.label(entry.node, "correct successor", "blue", entry.at_s)
+        elif entry.at_s > joined_s:
+            run.label(entry.node, "dead or wrong successor", "orange", entry.at_s)
     return run
 
 
@@ -1291,7 +1305,7 @@ def own_run(subject: Subject, case: Case) -> Run:
 )  # fmt: skip
 def own_run_answers(subject: Subject, case: Case) -> Verdict:
     run = own_run(subject, case)
-    hops = [one.hops for _, _, one in run.events(wire.Located)]
+    hops = [event.hops for _, _, event in run.events(wire.Located)]
     last = (1 << case["bits"]) - 1
     findings = (
         answer_finding(

@@ -204,7 +204,7 @@ class ChordProtocol(LabProtocol):
             "successor": self.successor.id,
             "predecessor": None if before is None else before.id,
             "successors": [successor.id for successor in self.successors],
-            "fingers": {number: one.id for number, one in self.fingers.items()},
+            "fingers": {number: finger.id for number, finger in self.fingers.items()},
         }
 
     def _lookup(self, key: int, then: OnOwner) -> None:

@@ -33,8 +33,11 @@ def latency_ms(subject: Subject) -> float:
     fates = tuple(Fate(crash_s, node, "kill") for node in dead)
     scenario = crowd.scenario(crash_s + 6.0).but(acts=acts, fates=fates)
     run = play_whole(subject.protocol("Challenger", SPEC), scenario)
-    ended = {(name, x.target): (at_s, x) for at_s, name, x in run.events(Ended)[::-1]}
-    found = 0
+    ended = {
+        (name, event.target): (at_s, event)
+        for at_s, name, event in run.events(Ended)[::-1]
+    }
+    successes = 0
     took_s = []
     for act in acts:
         (target,) = act.args
@@ -43,12 +46,12 @@ def latency_ms(subject: Subject) -> float:
             raise LabError(reason)
         at_s, result = ended[key]
         others = [crowd.ids[node] for node in alive if node != act.node]
-        found += min(others, key=target.__xor__) in result.closest[:6]
+        successes += min(others, key=target.__xor__) in result.closest[:6]
         took_s.append(at_s - act.at_s)
     requests = checks.mean_requests(run)
-    if found < MIN_FOUND or requests > MAX_REQUESTS:
+    if successes < MIN_FOUND or requests > MAX_REQUESTS:
         reason = (
-            f"{found} of {LOOKUPS} lookups found the closest live node, with "
+            f"{successes} of {LOOKUPS} lookups found the closest live node, with "
             f"{requests:.1f} requests each; at least {MIN_FOUND} must, with at most "
             f"{MAX_REQUESTS}"
         )

@@ -101,19 +101,21 @@ class Harness:
         while self.id ^ distance in self.contacts:
             distance = far | self.rng.getrandbits(bucket)
         number = len(self.contacts) + 1
-        one = Contact(self.id ^ distance, (f"127.1.{number >> 8}.{number & 255}", 7000))
-        self.contacts[one.id] = one
-        self.node._peer_ids[one.address] = one.id
-        return one
+        contact = Contact(
+            self.id ^ distance, (f"127.1.{number >> 8}.{number & 255}", 7000)
+        )
+        self.contacts[contact.id] = contact
+        self.node._peer_ids[contact.address] = contact.id
+        return contact
 
     def ping_from(self, one: Contact) -> list[Said]:
         """Deliver a contact's ping; return what the node sends, except the pong."""
         sent = self.node.hear(one.address, Ping(1, one))
-        return [each for each in sent if each.message != Pong(1, self.me)]
+        return [packet for packet in sent if packet.message != Pong(1, self.me)]
 
     def pong(self, sent: list[Said], one: Contact) -> list[Said]:
         """Answer the node's last ping on behalf of a contact."""
-        pings = [each.message for each in sent if isinstance(each.message, Ping)]
+        pings = [packet.message for packet in sent if isinstance(packet.message, Ping)]
         tag = pings[-1].tag if pings else 0
         return self.node.hear(one.address, Pong(tag, one))
 
@@ -124,7 +126,7 @@ class Harness:
 
     def held(self) -> list[int]:
         """Return the ids in all buckets."""
-        return [one for number in range(BITS) for one in self.bucket(number)]
+        return [node_id for number in range(BITS) for node_id in self.bucket(number)]
 
 
 @check(
@@ -170,8 +172,8 @@ def keeps_live_contacts(subject: Subject, case: Case) -> Verdict:
     harness = Harness(subject.protocol("Table", SPEC), case)
     k = case["k"]
     first = [harness.new_contact(BUCKET) for _ in range(k)]
-    sent = [one for each in first for one in harness.ping_from(each)]
-    order = [one.id for one in first]
+    sent = [packet for contact in first for packet in harness.ping_from(contact)]
+    order = [contact.id for contact in first]
     claim = "new contacts are appended, without a message"
     findings = [_check_order(claim, harness, order, sent, 1.0)]
     harness.node._begin_case()
@@ -260,12 +262,12 @@ def _check_lost_ping(subject: Subject, case: Case) -> Finding:
     harness = _with_full_bucket(subject, case)
     first = harness.ping_from(harness.new_contact(BUCKET))
     later = harness.node.wait(4 * config_of(case).answer_s)
-    pings = [one for one in first if isinstance(one.message, Ping)]
+    pings = [packet for packet in first if isinstance(packet.message, Ping)]
     finding = seen_in(
         harness.node,
         ask(
             "a ping that times out is retransmitted, once",
-            [one.to for one in later] == [ping.to for ping in pings] or not pings,
+            [packet.to for packet in later] == [ping.to for ping in pings] or not pings,
             "one more Ping to the same contact",
             listed(later, harness.node),
             "one lost packet must not evict a live contact: ask again after a timeout",
@@ -280,7 +282,7 @@ def _check_full_bucket(harness: Harness, k: int, order: list[int]) -> list[Findi
     oldest = harness.contacts[order[0]]
     harness.node._begin_case()
     sent = harness.ping_from(harness.new_contact(BUCKET))
-    pinged = [one.to for one in sent if isinstance(one.message, Ping)]
+    pinged = [packet.to for packet in sent if isinstance(packet.message, Ping)]
     findings = [
         seen_in(
             harness.node,
@@ -368,8 +370,8 @@ def returns_closest(subject: Subject, case: Case) -> Verdict:
     harness = Harness(subject.protocol("Table", SPEC), case)
     k = case["k"]
     few = [harness.new_contact(bucket) for bucket in (31, 30)]
-    for one in few:
-        harness.ping_from(one)
+    for contact in few:
+        harness.ping_from(contact)
     asked = few[0]
     sent = harness.node.hear(asked.address, FindNode(5, asked, harness.id))
     sparse = seen_in(
@@ -391,7 +393,7 @@ def returns_closest(subject: Subject, case: Case) -> Verdict:
 
 
 def _check_replies(harness: Harness, asker: Contact, k: int) -> Finding:
-    """Check the replies for several targets, up to the first that is wrong."""
+    """Check the replies for several targets; stop at the first wrong one."""
     held = harness.held()
     targets = [harness.rng.getrandbits(BITS) for _ in range(20)]
     targets += [harness.id, harness.id ^ (1 << 31), *held[:1]]
@@ -399,7 +401,7 @@ def _check_replies(harness: Harness, asker: Contact, k: int) -> Finding:
     for target in targets:
         harness.node._begin_case()
         sent = harness.node.hear(asker.address, FindNode(6, asker, target))
-        right = sorted(held, key=lambda one: one ^ target)[:k]
+        right = sorted(held, key=lambda node_id: node_id ^ target)[:k]
         if not held or _reply_ids(sent) != right:
             wrong = f"for {text(target)}: {text(_reply_ids(sent))}, not {text(right)}"
             break
@@ -448,12 +450,14 @@ class FakeOverlay:
         buckets = [31, 31, 30, 30, 29] * (POPULATION // 5)
         self.peers = [self.harness.new_contact(bucket) for bucket in buckets]
         self.by_address = {peer.address: peer for peer in self.peers}
-        self.closest = sorted(self.peers, key=lambda one: one.id ^ self.target)
-        self.silent = {one.id for one in self.closest[:silent]}
+        self.closest = sorted(self.peers, key=lambda contact: contact.id ^ self.target)
+        self.silent = {contact.id for contact in self.closest[:silent]}
         # The node starts with the farthest contacts, so its lookup must iterate.
-        for one in self.closest[-2 * self.k :]:
-            self.harness.ping_from(one)
-        self.known = sorted(self.harness.held(), key=lambda one: one ^ self.target)
+        for contact in self.closest[-2 * self.k :]:
+            self.harness.ping_from(contact)
+        self.known = sorted(
+            self.harness.held(), key=lambda node_id: node_id ^ self.target
+        )
         self.asked: list[int] = []
         self.answered: set[int] = set()  # before the lookup ended
         self.max_in_flight = 0
@@ -467,24 +471,30 @@ class FakeOverlay:
 
     def answer(self, question: Said, value: bytes | None = None) -> list[Said]:
         """Answer a request on behalf of its recipient; return what is sent next."""
-        one = self.by_address[question.to]
+        peer = self.by_address[question.to]
         message = question.message
         self.in_flight -= 1
         if not self.ended():
-            self.answered.add(one.id)
+            self.answered.add(peer.id)
         if value is not None:
-            reply: Any = Value(message.tag, one, value)
+            reply: Any = Value(message.tag, peer, value)
         else:
-            reply = Nodes(message.tag, one, self._known_by(one))
-        return self._record(self.harness.node.hear(one.address, reply))
+            reply = Nodes(message.tag, peer, self._known_by(peer))
+        return self._record(self.harness.node.hear(peer.address, reply))
 
     def answer_all(self, waiting: list[Said], holder: int | None = None) -> list[Said]:
         """Answer requests until none is pending; return the `Store` messages sent."""
         other: list[Said] = []
         for _ in range(6 * POPULATION):
-            queue = [one for one in waiting if isinstance(one.message, REQUEST_TYPES)]
-            other += [one for one in waiting if isinstance(one.message, Store)]
-            alive = [one for one in queue if self._id(one) not in self.silent]
+            queue = [
+                packet
+                for packet in waiting
+                if isinstance(packet.message, REQUEST_TYPES)
+            ]
+            other += [packet for packet in waiting if isinstance(packet.message, Store)]
+            alive = [
+                request for request in queue if self._id(request) not in self.silent
+            ]
             if alive:
                 first = alive[0]
                 wants_value = isinstance(first.message, FindValue)
@@ -513,19 +523,21 @@ class FakeOverlay:
         first = rank // 3
         if rank < 2 * self.k:
             first = len(self.silent) if rank % 2 else 0
-        others = [each for each in self.closest[first:] if each != one]
+        others = [contact for contact in self.closest[first:] if contact != one]
         return tuple(others[: self.k])
 
     def _record(self, sent: list[Said]) -> list[Said]:
-        questions = [one for one in sent if isinstance(one.message, REQUEST_TYPES)]
+        questions = [
+            packet for packet in sent if isinstance(packet.message, REQUEST_TYPES)
+        ]
         self.asked += [self._id(question) for question in questions]
         self.in_flight += len(questions)
         self.max_in_flight = max(self.max_in_flight, self.in_flight)
         return sent
 
     def _id(self, one: Said) -> int:
-        found = self.by_address.get(one.to)
-        return -1 if found is None else found.id
+        peer = self.by_address.get(one.to)
+        return -1 if peer is None else peer.id
 
 
 REQUEST_TYPES = (FindNode, FindValue)
@@ -582,16 +594,16 @@ def looks_up_iteratively(subject: Subject, case: Case) -> Verdict:
 
 
 def _check_result(world: FakeOverlay, case: Case) -> list[Finding]:
-    right = [one.id for one in world.closest[: world.k]]
+    right = [contact.id for contact in world.closest[: world.k]]
     ended = world.ended()
-    found = list(ended[0].closest) if ended else []
-    skipped = sum(one not in world.answered for one in found)
+    closest = list(ended[0].closest) if ended else []
+    skipped = sum(node_id not in world.answered for node_id in closest)
     return [
         ask(
             f"it ends once, with the {world.k} closest of all, the closest first",
-            len(ended) == 1 and found == right and not skipped,
+            len(ended) == 1 and closest == right and not skipped,
             f"{text(right)}, after all have answered",
-            f"{text(found)}, {skipped} yet to answer" if ended else "it did not end",
+            f"{text(closest)}, {skipped} yet to answer" if ended else "it did not end",
             "it is done when the k closest that you know have all answered",
             3.0,
         ),
@@ -692,20 +704,20 @@ def _reply_of(
 def _check_timeouts(finder: type[Any], case: Case) -> list[Finding]:
     world = FakeOverlay(finder, case, silent=2)
     world.answer_all(world.begin("find"))
-    right = [one.id for one in world.closest[2 : world.k + 2]]
+    right = [contact.id for contact in world.closest[2 : world.k + 2]]
     ended = world.ended()
-    found = list(ended[0].closest) if ended else []
+    closest = list(ended[0].closest) if ended else []
     alone = FakeOverlay(finder, case, silent=POPULATION)
     alone.answer_all(alone.begin("find"))
-    last = [list(one.closest) for one in alone.ended()]
+    last = [list(event.closest) for event in alone.ended()]
     return [
         seen_in(
             world.node,
             ask(
                 "an unresponsive peer is skipped, and is not in the result",
-                found == right,
+                closest == right,
                 text(right),
-                text(found) if ended else "it did not end",
+                text(closest) if ended else "it did not end",
                 "after a timeout, drop the peer, and ask the next one instead",
                 2.0,
             ),
@@ -782,7 +794,7 @@ def _check_find_value(kademlia: type[Any], case: Case) -> list[Finding]:
             harness.node,
             ask(
                 "a node with the value returns it",
-                [(one.to, one.message) for one in after]
+                [(packet.to, packet.message) for packet in after]
                 == [(asker.address, Value(5, harness.me, DATA))],
                 "one Value",
                 listed(after, harness.node),
@@ -793,8 +805,8 @@ def _check_find_value(kademlia: type[Any], case: Case) -> list[Finding]:
             harness.node,
             ask(
                 "a node without it returns its closest contacts",
-                [type(one.message) for one in before + other] == [Nodes, Nodes]
-                and [one.message.tag for one in before + other] == [4, 6],
+                [type(packet.message) for packet in before + other] == [Nodes, Nodes]
+                and [packet.message.tag for packet in before + other] == [4, 6],
                 "Nodes, as for FindNode",
                 listed(before + other, harness.node),
                 "return Nodes(contacts=...) from receive, with a tuple",
@@ -806,23 +818,23 @@ def _check_find_value(kademlia: type[Any], case: Case) -> list[Finding]:
 def _check_get(kademlia: type[Any], case: Case) -> list[Finding]:
     world = FakeOverlay(kademlia, case)
     world.answer_all(world.begin("get"), holder=world.closest[1].id)
-    found = [one.value for one in world.ended()]
+    values = [event.value for event in world.ended()]
     without = FakeOverlay(kademlia, case)
     without.answer_all(without.begin("get"))
-    nothing = [one.value for one in without.ended()]
+    nothing = [event.value for event in without.ended()]
     own = FakeOverlay(kademlia, case)
     sender = own.peers[0]
     own.harness.node.hear(sender.address, Store(sender, own.target, DATA))
     asked = own.begin("get")
-    mine = [one.value for one in own.ended()]
+    mine = [event.value for event in own.ended()]
     return [
         seen_in(
             world.node,
             ask(
                 "get finds it, and returns it",
-                found == [DATA],
+                values == [DATA],
                 "the value",
-                _describe_reports(found),
+                _describe_reports(values),
                 "the lookup must ask for the value, with FindValue requests",
                 2.0,
             ),
@@ -919,13 +931,17 @@ def run_lookups(finder: type[Any], case: Case, seed: int, lookups: int) -> Run:
 def recalls(run: Run, k: int) -> list[float]:
     """Return each lookup's recall: the share of the true k closest that it found."""
     ids = run.scenario.ids
-    found = {(node, one.target): set(one.closest) for _, node, one in run.events(Ended)}
+    closest = {
+        (node, event.target): set(event.closest) for _, node, event in run.events(Ended)
+    }
     shares = []
     for act in run.scenario.acts:
         target = act.args[0]
         own = ids[act.node]
-        others = sorted((one for one in ids if one != own), key=lambda i: i ^ target)
-        got = found.get((run.scenario.name(act.node), target), set())
+        others = sorted(
+            (node_id for node_id in ids if node_id != own), key=lambda i: i ^ target
+        )
+        got = closest.get((run.scenario.name(act.node), target), set())
         shares.append(len(got & set(others[:k])) / min(k, len(others)))
     return shares
 
@@ -934,8 +950,8 @@ def mean_requests(run: Run) -> float:
     """Return the mean number of requests per lookup, from the journal."""
     wanted = _lookups(run)
     asked = sum(
-        (one.node, one.message.target) in wanted
-        for one in run.journal.of("sent", FindNode)
+        (entry.node, entry.message.target) in wanted
+        for entry in run.journal.of("sent", FindNode)
     )
     return asked / len(run.scenario.acts)
 
@@ -1066,9 +1082,9 @@ def survives_faults(subject: Subject, case: Case) -> Verdict:
     runs = play_each(kademlia, case, _crash_scenario)
     tried = VALUES * len(runs)
     good = sum(
-        one.value == _value_for(one.target, run.scenario.seed)
+        event.value == _value_for(event.target, run.scenario.seed)
         for run in runs
-        for _, _, one in run.events(Ended)
+        for _, _, event in run.events(Ended)
     )
     finding = Finding(
         f"values are found with {case['loss']:.0%} of the packets lost, and "
@@ -1085,10 +1101,12 @@ def survives_faults(subject: Subject, case: Case) -> Verdict:
 
 
 def _failed_gets(run: Run) -> list[Act]:
-    found = {(one.target, one.value) for _, _, one in run.events(Ended)}
+    fetched = {(event.target, event.value) for _, _, event in run.events(Ended)}
     gets = {act.args[0]: act for act in run.scenario.acts if act.verb == "get"}
     seed = run.scenario.seed
-    return [x for key, x in gets.items() if (key, _value_for(key, seed)) not in found]
+    return [
+        act for key, act in gets.items() if (key, _value_for(key, seed)) not in fetched
+    ]
 
 
 # Values stored per run, minimum surviving replicas of each, and maximum keys tried to
@@ -1134,8 +1152,8 @@ def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
     stored = {(key, _value_for(key, case.seed)) for key in keys}
 
     def fetched(run: Run) -> set[tuple[int, bytes | None]]:
-        ended = ((one.target, one.value) for _, _, one in run.events(Ended))
-        return {one for one in ended if isinstance(one[1], bytes)}
+        ended = ((event.target, event.value) for _, _, event in run.events(Ended))
+        return {pair for pair in ended if isinstance(pair[1], bytes)}
 
     def is_decided(run: Run) -> bool:
         return fetched(run) >= stored or not fetched(run) <= stored
@@ -1192,7 +1210,7 @@ def _surviving_keys(
     """
     for tries in count():
         key = rng.getrandbits(32)
-        keepers = sorted(ids, key=lambda one: one ^ key)[:k]
+        keepers = sorted(ids, key=lambda node_id: node_id ^ key)[:k]
         if len(left.intersection(keepers)) >= MIN_REPLICAS or tries > MAX_KEY_TRIES:
             yield key
 
@@ -1219,9 +1237,9 @@ def own_run(subject: Subject, case: Case) -> Run:
     run.roles[lookup[0]] = "source"
     for name in run.names:
         run.label(name, "not queried", "gray")
-    for one in run.journal.of("heard", FindNode):
-        if (one.peer, one.message.target) == lookup:
-            run.label(one.node, "queried", "orange", one.at_s)
+    for entry in run.journal.of("heard", FindNode):
+        if (entry.peer, entry.message.target) == lookup:
+            run.label(entry.node, "queried", "orange", entry.at_s)
     for at_s, node, ended in run.events(Ended):
         for name, node_id in zip(run.names, run.scenario.ids, strict=True):
             if (node, ended.target) == lookup and node_id in ended.closest:
@@ -1240,7 +1258,7 @@ def own_run_answers(subject: Subject, case: Case) -> Verdict:
     first = run.scenario.acts[0]
     own = run.scenario.ids[first.node]
     target = first.args[0]
-    closest = min({*run.scenario.ids} - {own}, key=lambda one: one ^ target)
+    closest = min({*run.scenario.ids} - {own}, key=lambda node_id: node_id ^ target)
     findings = (
         answer_finding(
             subject,

@@ -116,7 +116,7 @@ class KademliaProtocol(LabProtocol):
 
     def knows(self) -> list[Contact]:
         """Return all contacts of all buckets."""
-        return [one for bucket in self.buckets.values() for one in bucket]
+        return [contact for bucket in self.buckets.values() for contact in bucket]
 
     # Hooks that you implement.
 
@@ -187,7 +187,7 @@ class KademliaProtocol(LabProtocol):
 
     def bucket(self, number: int) -> list[int]:
         """Return the ids currently in a bucket."""
-        return [one.id for one in self.buckets.get(number, [])]
+        return [contact.id for contact in self.buckets.get(number, [])]
 
     def holds(self, key: int) -> bool:
         """Return whether this node stores a value for a key."""
@@ -203,11 +203,11 @@ class KademliaProtocol(LabProtocol):
         self, target: int, closest: Iterable[Contact] = (), value: bytes | None = None
     ) -> None:
         """Report how a lookup ended."""
-        given: object = closest
-        if isinstance(given, bytes | None):
+        argument: object = closest
+        if isinstance(argument, bytes | None):
             reason = "to report a value, write self.done(key, value=...)"
             raise TypeError(reason)
-        ids = tuple(one.id for one in closest)
+        ids = tuple(contact.id for contact in closest)
         self.ctx.emit(Ended(self._tag, target, ids, value))
 
     def on_find_value(self, asker: Contact, message: FindValue) -> None:

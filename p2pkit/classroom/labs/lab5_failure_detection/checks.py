@@ -82,18 +82,18 @@ class Harness:
         down: list[Any] = [
             event.about for event in events if isinstance(event, wire.Down)
         ]
-        for one in down:
-            if not isinstance(one, tuple):
-                reason = f"declare() takes the address of a member, not {one!r}"
+        for address in down:
+            if not isinstance(address, tuple):
+                reason = f"declare() takes the address of a member, not {address!r}"
                 raise LabError(reason)
         return down
 
     def probe(self) -> Said | None:
         """Wait for the next ping, and return it without piggybacked updates."""
         for _ in range(2 * round(self.config.period_s / STEP_S)):
-            for one in without_updates(self.node.wait(STEP_S)):
-                if isinstance(one.message, wire.Ping):
-                    return one
+            for packet in without_updates(self.node.wait(STEP_S)):
+                if isinstance(packet.message, wire.Ping):
+                    return packet
         return None
 
     def ack(self, ping: Said) -> list[Said]:
@@ -104,10 +104,10 @@ class Harness:
 def without_updates(sent: list[Said]) -> list[Said]:
     """Return the messages without their piggybacked membership updates."""
     return [
-        one._replace(message=msgspec.structs.replace(one.message, news=()))
-        if hasattr(one.message, "news")
-        else one
-        for one in sent
+        packet._replace(message=msgspec.structs.replace(packet.message, news=()))
+        if hasattr(packet.message, "news")
+        else packet
+        for packet in sent
     ]
 
 
@@ -120,7 +120,7 @@ def sends_heartbeats(subject: Subject, case: Case) -> Verdict:
     node = harness.node
     config = harness.config
     sent = node.wait(3 * config.period_s)
-    to = {peer: sum(one.to == peer for one in sent) for peer in node.neighbors}
+    to = {peer: sum(packet.to == peer for packet in sent) for peer in node.neighbors}
     silent = node.neighbors[3]
     others = node.neighbors[:3] + node.neighbors[4:]
     first = harness.down
@@ -142,7 +142,7 @@ def sends_heartbeats(subject: Subject, case: Case) -> Verdict:
             ask(
                 "it sends one heartbeat per period to every member",
                 bool(sent)
-                and all(one.message == wire.Beat() for one in sent)
+                and all(packet.message == wire.Beat() for packet in sent)
                 and set(to.values()) == {3},
                 "three beats to each in three periods",
                 f"{sorted(to.values())}",
@@ -165,7 +165,8 @@ def sends_heartbeats(subject: Subject, case: Case) -> Verdict:
                 "only the member that times out is declared dead, once",
                 late == [silent] and len(harness.down) == FAKE_PEERS,
                 f"Down({silent[0]}); all {FAKE_PEERS} in time if none sends a beat",
-                f"{[one[0] for one in late]}; {len(harness.down)} if none sends a beat",
+                f"{[address[0] for address in late]}; "
+                f"{len(harness.down)} if none sends a beat",
                 "check every member's silence in each period",
                 2.0,
             ),
@@ -204,13 +205,15 @@ def _check_unanswered(harness: Harness, ping: Said) -> list[Finding]:
     config = harness.config
     before = without_updates(node.wait(config.ack_s - 2 * STEP_S))
     asked = without_updates(node.wait(3 * STEP_S))
-    helpers = {one.to for one in asked}
+    helpers = {packet.to for packet in asked}
     wanted = min(config.helpers, FAKE_PEERS - 1)
     request = wire.PingReq(ping.message.tag, ping.to)
-    logged = (one.value for one in node.ctx.log)
-    is_indirect = any(isinstance(one, wire.PingReq) for one in logged)  # however early
+    logged = (record.value for record in node.ctx.log)
+    is_indirect = any(
+        isinstance(message, wire.PingReq) for message in logged
+    )  # however early
     is_exact = len(asked) == len(helpers - {ping.to}) == wanted and all(
-        one.message == request for one in asked
+        packet.message == request for packet in asked
     )
     none_yet = list(harness.down)
     rest = without_updates(node.wait(config.period_s - config.ack_s - 6 * STEP_S))
@@ -230,7 +233,7 @@ def _check_unanswered(harness: Harness, ping: Said) -> list[Finding]:
             f"PingReq(tag, target) to {wanted}",
             listed(asked, node),
             "pick all helpers at once, exclude the target, and use the ping's tag"
-            if any(isinstance(x.message, wire.PingReq) for x in asked)
+            if any(isinstance(packet.message, wire.PingReq) for packet in asked)
             else "ask the helpers when ack_s has passed without an ack, not before",
             2.0,
         ),
@@ -316,11 +319,11 @@ def _check_answered(prober: type[Any], case: Case) -> list[Finding]:
     targets = set[object]()
     crowd = Harness(prober, case)
     for _ in range(MAX_PROBES):
-        one = crowd.probe()
-        if one is None or len(targets) == FAKE_PEERS:
+        probe = crowd.probe()
+        if probe is None or len(targets) == FAKE_PEERS:
             break
-        targets.add(one.to)
-        crowd.ack(one)
+        targets.add(probe.to)
+        crowd.ack(probe)
     return [
         seen_in(
             direct.node,
@@ -370,14 +373,17 @@ def relays_probes(subject: Subject, case: Case) -> Verdict:
     direct = without_updates(node.hear(asker, wire.Ping(41)))
     first = without_updates(node.hear(asker, wire.PingReq(7, target)))
     second = without_updates(node.hear(other, wire.PingReq(7, target)))
-    pings = [one for one in first + second if isinstance(one.message, wire.Ping)]
+    pings = [
+        packet for packet in first + second if isinstance(packet.message, wire.Ping)
+    ]
     tags = [ping.message.tag for ping in pings]
     replies = [without_updates(node.hear(target, wire.Ack(tag))) for tag in tags]
     again = [without_updates(node.hear(target, wire.Ack(tag))) for tag in tags]
     findings = (
         ask(
             "a ping is answered with its tag, and a PingReq by a ping",
-            [(one.to, one.message) for one in direct] == [(asker, wire.Ack(41))]
+            [(packet.to, packet.message) for packet in direct]
+            == [(asker, wire.Ack(41))]
             and bool(pings),
             "Ack(41), then a Ping",
             listed(direct + first, node),
@@ -395,7 +401,7 @@ def relays_probes(subject: Subject, case: Case) -> Verdict:
         ),
         ask(
             "the ack is relayed to the requester, with the requester's tag",
-            [[(one.to, one.message) for one in each] for each in replies]
+            [[(packet.to, packet.message) for packet in reply] for reply in replies]
             == [[(asker, wire.Ack(7))], [(other, wire.Ack(7))]],
             "Ack(7) to each asker",
             "; ".join(listed(reply, node) for reply in replies),
@@ -406,7 +412,7 @@ def relays_probes(subject: Subject, case: Case) -> Verdict:
             "an answer is passed on once",
             any(replies) and not any(again),
             "an Ack for the first answer, and no message for its duplicate",
-            "; ".join(listed(one, node) for one in again),
+            "; ".join(listed(reply, node) for reply in again),
             "one request gets one reply",
         ),
         _check_silent_target(subject, case),
@@ -446,7 +452,7 @@ def _check_silent_target(subject: Subject, case: Case) -> Finding:
     node = harness.node
     sent = node.hear(0, wire.PingReq(7, node.neighbors[5]))
     sent += node.wait(2 * harness.config.period_s)
-    acks = [one for one in sent if isinstance(one.message, wire.Ack)]
+    acks = [packet for packet in sent if isinstance(packet.message, wire.Ack)]
     finding = ask(
         "if the target is silent, the requester gets no ack",
         not acks,
@@ -517,8 +523,8 @@ def suspects_first(subject: Subject, case: Case) -> Verdict:
     for _ in range(round(1.5 * config.period_s / STEP_S)):
         updates += [
             news
-            for one in node.wait(STEP_S)
-            for news in getattr(one.message, "news", ())
+            for packet in node.wait(STEP_S)
+            for news in getattr(packet.message, "news", ())
         ]
     suspicion = wire.News(ping.to, "suspect", 0) if ping else None
     early = list(harness.down)
@@ -616,10 +622,10 @@ def _check_refutation(swim: type[Any], case: Case) -> list[Finding]:
     def self_updates(news: wire.News) -> list[wire.News]:
         sent = harness.node.hear(peer, wire.Ping(3, (news,)))
         return [
-            one
-            for each in sent
-            for one in getattr(each.message, "news", ())
-            if one.about == harness.me
+            update
+            for packet in sent
+            for update in getattr(packet.message, "news", ())
+            if update.about == harness.me
         ]
 
     first = self_updates(wire.News(harness.me, "suspect", 0))
@@ -634,7 +640,7 @@ def _check_refutation(swim: type[Any], case: Case) -> list[Finding]:
                 first == [wire.News(harness.me, "alive", 1)]
                 and high[:1] == [wire.News(harness.me, "alive", 5)],
                 "alive 1, and alive 5 for suspect 4",
-                f"{[one.incarnation for one in first + high]}",
+                f"{[update.incarnation for update in first + high]}",
                 "go one above the suspicion's incarnation, and spread that",
                 2.0,
             ),
@@ -643,9 +649,9 @@ def _check_refutation(swim: type[Any], case: Case) -> list[Finding]:
             harness.node,
             ask(
                 "an old suspicion, or its own refutation, keeps the incarnation",
-                bool(old) and {one.incarnation for one in old} == {5},
+                bool(old) and {update.incarnation for update in old} == {5},
                 "incarnation 5 stays",
-                f"{[one.incarnation for one in old]}",
+                f"{[update.incarnation for update in old]}",
                 "refute only what is as new as your incarnation" if old else "",
             ),
         ),
@@ -658,7 +664,9 @@ def _check_updates(swim: type[Any], case: Case) -> list[Finding]:
     node = harness.node
     config = harness.config
     sender, saved, lost, twice, reported = node.neighbors[:5]
-    updates = tuple(wire.News(one, "suspect", 0) for one in (saved, lost, twice))
+    updates = tuple(
+        wire.News(address, "suspect", 0) for address in (saved, lost, twice)
+    )
     node.hear(sender, wire.Ack(999, updates))
     node.hear(sender, wire.Ack(999, (wire.News(lost, "alive", 0),)))  # no refutation
     for peer in (saved, twice):
@@ -666,9 +674,9 @@ def _check_updates(swim: type[Any], case: Case) -> list[Finding]:
     for step in range(steps := round((config.suspicion_s + 0.5) / STEP_S)):
         if step == steps // 2:  # the first suspicion's timer must not end this one
             node.hear(sender, wire.Ack(999, (wire.News(twice, "suspect", 1),)))
-        for one in without_updates(node.wait(STEP_S)):
-            if isinstance(one.message, wire.Ping):
-                node.hear(one.to, wire.Ack(one.message.tag))
+        for packet in without_updates(node.wait(STEP_S)):
+            if isinstance(packet.message, wire.Ping):
+                node.hear(packet.to, wire.Ack(packet.message.tag))
     node.hear(sender, wire.Ack(999, (wire.News(reported, "dead", 0),)))
     return [
         seen_in(
@@ -677,7 +685,7 @@ def _check_updates(swim: type[Any], case: Case) -> list[Finding]:
                 "a higher incarnation ends a suspicion, the same one does not",
                 lost in harness.down and {saved, twice}.isdisjoint(harness.down),
                 "only the unrefuted suspect is dead; a new suspicion gets its time",
-                f"{[node.name_of(one) for one in harness.down]}",
+                f"{[node.name_of(address) for address in harness.down]}",
                 "several suspicions overlap here: does each timer look at its own "
                 "suspect, and at whether that belief is still the same?",
                 2.0,
@@ -816,15 +824,15 @@ def false_positive_rate(subject: Subject, case: Case) -> Verdict:
         prober, case, partial(group_scenario, lasts_s=PERIODS + 1.0, loss=loss)
     )
     false = sum(len(run.events(wire.Down)) for run in runs)
-    made = len(runs) * case["nodes"] * PERIODS
-    rate = false / made
+    probes = len(runs) * case["nodes"] * PERIODS
+    rate = false / probes
     theory = false_alarm_rate(loss, helpers)
     finding = ask(
         f"with {loss:.0%} packet loss, as many probes fail as theory predicts",
         abs(rate / theory - 1) <= TOLERANCE,
         f"(1 - q^2)(1 - q^4)^{helpers} with q = {1 - loss:.2f}: {theory:.2%} of all "
         f"probes, plus or minus {TOLERANCE:.0%} of that",
-        f"{rate:.2%}: {false} of {made:,} probes",
+        f"{rate:.2%}: {false} of {probes:,} probes",
         "too many: do the helpers help? Too few: is a probe over after one period, "
         "and are as many helpers asked as there should be?",
     )
@@ -919,7 +927,7 @@ def refutes_in_time(subject: Subject, case: Case) -> Verdict:
     false_downs = 0
     of = case["runs"] * (case["nodes"] - 1)
     for run in (runs := play_each(swim, case, _fault_scenario)):
-        downs = {(node, one.about) for _, node, one in run.events(wire.Down)}
+        downs = {(node, event.about) for _, node, event in run.events(wire.Down)}
         victim = run.scenario.address(run.scenario.fates[0].node)
         known += sum(about == victim for _, about in downs)
         false_downs += sum(about != victim for _, about in downs)
@@ -949,7 +957,7 @@ def refutes_in_time(subject: Subject, case: Case) -> Verdict:
 def _right_declarations(run: Run) -> tuple[int, int]:
     """Rank a run by its false declarations, and then by its true ones."""
     victim = run.scenario.address(run.scenario.fates[0].node)
-    true = [one.about == victim for _, _, one in run.events(wire.Down)]
+    true = [event.about == victim for _, _, event in run.events(wire.Down)]
     return -true.count(False), true.count(True)
 
 
@@ -994,7 +1002,7 @@ def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
 
     def known(run: Run) -> tuple[int, int]:
         place = run.nodes[victim].me.address
-        downs = [one.about for _, _, one in run.events(wire.Down)]
+        downs = [event.about for _, _, event in run.events(wire.Down)]
         return downs.count(place), len(downs)
 
     def is_decided(run: Run) -> bool:
@@ -1026,7 +1034,7 @@ def _crash_scenario(case: Case, seed: int) -> Scenario:
 def _down_times(run: Run, crash: Fate) -> list[float]:
     """Return the times at which members declared the victim of a crash dead."""
     victim = run.scenario.address(crash.node)
-    return [at_s for at_s, _, one in run.events(wire.Down) if one.about == victim]
+    return [at_s for at_s, _, event in run.events(wire.Down) if event.about == victim]
 
 
 # Check 5.1: questions about the student's own run, which is repeated here.
@@ -1045,9 +1053,9 @@ def own_run(subject: Subject, case: Case) -> Run:
     victim = run.scenario.address(crash.node)
     for name in run.names:
         run.label(name, "no suspicion", "gray")
-    for one in run.journal.of("sent"):
-        if wire.News(victim, "suspect") in getattr(one.message, "news", ()):
-            run.label(one.node, "suspects the crash", "yellow", one.at_s)
+    for entry in run.journal.of("sent"):
+        if wire.News(victim, "suspect") in getattr(entry.message, "news", ()):
+            run.label(entry.node, "suspects the crash", "yellow", entry.at_s)
     for at_s, name, down in run.events(wire.Down):
         if down.about == victim:
             run.label(name, "declared the crash", "orange", at_s, f"{at_s:.2f}")

@@ -70,7 +70,7 @@ class DetectorProtocol(LabProtocol):
 
     def pick(self, count: int, but: Address | None = None) -> list[Address]:
         """Return `count` distinct random members, excluding dead ones and `but`."""
-        able = [one for one in self.others if one not in self.down and one != but]
+        able = [peer for peer in self.others if peer not in self.down and peer != but]
         return self.ctx.rng.sample(able, min(count, len(able)))
 
     def say(self, to: Address, message: Ping | PingReq | Ack) -> None:
@@ -120,8 +120,8 @@ class DetectorProtocol(LabProtocol):
 
     def receive(self, sender: Address, message: Any) -> Any:
         """Handle a message's piggybacked updates, then dispatch the message."""
-        for one in getattr(message, "news", ()):
-            self.on_news(one)
+        for update in getattr(message, "news", ()):
+            self.on_news(update)
         match message:
             case Beat():
                 self.on_beat(sender)
@@ -145,8 +145,8 @@ class DetectorProtocol(LabProtocol):
         self.say(to, message)
 
     def _note_reply(self, sender: Address, reply: Ack) -> None:
-        for one in reply.news:
-            self.on_news(one)
+        for update in reply.news:
+            self.on_news(update)
 
     def _on_period(self) -> None:
         self.ctx.after(self.config.period_s, self._on_period)

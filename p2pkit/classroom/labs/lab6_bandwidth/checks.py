@@ -83,15 +83,15 @@ TCP_BYTES = 32
 )  # fmt: skip
 def reads_frames(subject: Subject, case: Case) -> Verdict:
     built = capture(case["dht_nodes"], case.seed)
-    frames = [one.frame for one in built]
-    truth = [one.parts for one in built]
-    found = [subject.call("read_headers", frame) for frame in frames]
+    frames = [frame.frame for frame in built]
+    truth = [frame.parts for frame in built]
+    parsed = [subject.call("read_headers", frame) for frame in frames]
     fields = ("protocol", "source", "destination", "ip", "transport", "data")
     findings = tuple(
-        _field_finding(name, found, truth) for name in (*fields, "ethernet")
+        _field_finding(name, parsed, truth) for name in (*fields, "ethernet")
     )
     findings = essential(findings, fields.index("data"))
-    return Verdict(findings, case.seed, _describe_mismatches(frames, found, truth))
+    return Verdict(findings, case.seed, _describe_mismatches(frames, parsed, truth))
 
 
 @check(
@@ -111,7 +111,7 @@ def reads_rare_frames(subject: Subject, case: Case) -> Verdict:
     short = [frame[: rng.randint(0, len(frame) - 1)] for frame, _ in some]
     kinds = {
         "IP headers with options are as long as they say": (
-            [with_options(one, rng) for one in some],
+            [with_options(frame, rng) for frame in some],
             "the low four bits of the first byte count words of four bytes",
         ),
         "TCP headers with options are as long as they say": (
@@ -119,15 +119,15 @@ def reads_rare_frames(subject: Subject, case: Case) -> Verdict:
             "the high four bits of byte 12 count words of four bytes",
         ),
         "padding belongs to Ethernet, not to the payload": (
-            [with_padding(one, rng) for one in some],
+            [with_padding(frame, rng) for frame in some],
             "bytes 2 and 3 of the IP header say where its packet ends",
         ),
         "what carries no UDP or TCP in IPv4 gives None": (
-            [BuiltFrame(one, {}) for one in (arp, icmp, arp[:20])],
+            [BuiltFrame(frame, {}) for frame in (arp, icmp, arp[:20])],
             "look at bytes 12 and 13 of the frame, and byte 9 of the IP header",
         ),
         "a truncated frame gives None": (
-            [BuiltFrame(one, {}) for one in (*short, first[:20], first[:-1])],
+            [BuiltFrame(frame, {}) for frame in (*short, first[:20], first[:-1])],
             "compare the length that IP names with the bytes that are there",
         ),
     }
@@ -141,7 +141,7 @@ def reads_rare_frames(subject: Subject, case: Case) -> Verdict:
 )  # fmt: skip
 def layer_bytes_add_up(subject: Subject, case: Case) -> Verdict:
     built = capture(case["dht_nodes"], case.seed)
-    frames = [one.frame for one in built]
+    frames = [frame.frame for frame in built]
     ledger = subject.call("ledger", frames)
     if not isinstance(ledger, dict):
         reason = f"ledger(frames) returned {type(ledger).__name__}, not a dict"
@@ -162,13 +162,14 @@ def layer_bytes_add_up(subject: Subject, case: Case) -> Verdict:
     second = subject.call("ledger", [frame for frame, _ in some])
     again = ask(
         "the ledger of a second capture has only that capture's bytes",
-        second == {x: _layer_totals(some)[x] for x in LAYERS} or ledger != truth,
+        second == {layer: _layer_totals(some)[layer] for layer in LAYERS}
+        or ledger != truth,
         dict(_layer_totals(some)),
         second,
         "start each call with a new dictionary",
         3.0,
     )
-    numbers = [one for one in ledger.values() if isinstance(one, int)]
+    numbers = [size for size in ledger.values() if isinstance(size, int)]
     closes = ask(
         "the lines add up to every byte of the capture, and the residue is 0",
         sum(numbers) == total
@@ -193,9 +194,11 @@ def _each_apart(
 def _layer_totals(built: Iterable[BuiltFrame]) -> Counter[str]:
     """Return the bytes that went into each layer when the frames were built."""
     totals = Counter[str]()
-    for _, one in built:
-        totals.update(payload=len(one["data"]), ip=one["ip"], ethernet=one["ethernet"])
-        totals[one["protocol"]] += one["transport"]
+    for _, parts in built:
+        totals.update(
+            payload=len(parts["data"]), ip=parts["ip"], ethernet=parts["ethernet"]
+        )
+        totals[parts["protocol"]] += parts["transport"]
     return totals
 
 
@@ -227,10 +230,11 @@ def _check_prediction(
     headers = 20 + TCP_BYTES
     packets = [[mtu] * full + [headers + rest] * bool(rest) for full, rest in shapes]
     few = [sum(packet) - headers * len(packet) for packet in packets]
-    found = [subject.call("on_the_wire", size, mtu) for size in few]
+    predicted = [subject.call("on_the_wire", size, mtu) for size in few]
     truth = [sum(packet) + ETHERNET_BYTES * len(packet) for packet in packets]
     right = [
-        not isinstance(a, bool) and a == b for a, b in zip(found, truth, strict=True)
+        not isinstance(a, bool) and a == b
+        for a, b in zip(predicted, truth, strict=True)
     ]
     wrong = next((i for i, good in enumerate(right) if not good), None)
     if wrong is None:
@@ -238,14 +242,14 @@ def _check_prediction(
     expected = f"{truth[wrong]:,} bytes for {few[wrong]:,} at an MTU of {mtu:,}"
     hint = "how much payload fits into a segment, and which headers surround it?"
     return Finding(
-        claim, 0.0, expected, f"{found[wrong]!r}; {sum(right)} of {len(few)}", hint
+        claim, 0.0, expected, f"{predicted[wrong]!r}; {sum(right)} of {len(few)}", hint
     )
 
 
 def _field_finding(name: str, found: list[Any], truth: list[dict[str, Any]]) -> Finding:
     right = [
-        isinstance(one, dict) and one.get(name) == real[name]
-        for one, real in zip(found, truth, strict=True)
+        isinstance(headers, dict) and headers.get(name) == real[name]
+        for headers, real in zip(found, truth, strict=True)
     ]
     share = share_of(right)
     return Finding(
@@ -263,11 +267,11 @@ def _check_parsed(
     right = 0
     wrong = "all of them"
     for frame, truth in frames:
-        found = subject.call("read_headers", frame)
-        if _same_lengths(found, truth) if truth else found is None:
+        parsed = subject.call("read_headers", frame)
+        if _same_lengths(parsed, truth) if truth else parsed is None:
             right += 1
         else:
-            wrong = f"{right} of {len(frames)}; for {frame[:40].hex()}...: {found}"
+            wrong = f"{right} of {len(frames)}; for {frame[:40].hex()}...: {parsed}"
     good = right == len(frames)
     return ask(claim, good, f"{len(frames)} frames", wrong, hint)
 
@@ -307,10 +311,10 @@ def decodes_bencode(subject: Subject, case: Case) -> Verdict:
     payloads = dht_payloads(case["dht_nodes"], case.seed)
     rows: dict[str, list[bytes]] = {
         "bytes, also empty ones and long ones": [
-            bencode(one) for one in (b"", b"spam", rng.randbytes(1234), b"3:abc")
+            bencode(value) for value in (b"", b"spam", rng.randbytes(1234), b"3:abc")
         ],
         "integers, also negative ones": [
-            bencode(one) for one in (0, 7, -1, 10**30, -(10**20))
+            bencode(value) for value in (0, 7, -1, 10**30, -(10**20))
         ],
         "lists and dictionaries, also empty ones": [
             b"le",
@@ -318,7 +322,7 @@ def decodes_bencode(subject: Subject, case: Case) -> Verdict:
             b"l4:spami7ee",
             b"d1:ai1e1:bd1:cleee",
         ],
-        "nested values, to any depth": [bencode(one) for one in whole],
+        "nested values, to any depth": [bencode(value) for value in whole],
         "every datagram of a DHT": payloads,
     }
     arguments = {claim: (data,) for claim, data in rows.items()}
@@ -333,8 +337,8 @@ def decodes_bencode(subject: Subject, case: Case) -> Verdict:
 def classifies_datagrams(subject: Subject, case: Case) -> Verdict:
     payloads = dht_payloads(case["dht_nodes"], case.seed)
     truth = [_datagram_kind(payload) for payload in payloads]
-    found = [subject.call("kind", payload) for payload in payloads]
-    findings = [_kind_finding(name, found, truth) for name in sorted({*truth} - {""})]
+    kinds = [subject.call("kind", payload) for payload in payloads]
+    findings = [_kind_finding(name, kinds, truth) for name in sorted({*truth} - {""})]
     findings.append(apart("contents do not deceive it", lambda: _check_decoys(subject)))
     return Verdict(essential(findings, -1), case.seed)
 
@@ -372,7 +376,7 @@ def rejects_malformed(subject: Subject, case: Case) -> Verdict:
 
 def dht_payloads(nodes: int, seed: int) -> list[bytes]:
     """Return the UDP payloads of a simulated DHT's traffic."""
-    return [one.parts["data"] for one in dht_frames(nodes, seed)]
+    return [frame.parts["data"] for frame in dht_frames(nodes, seed)]
 
 
 def _datagram_kind(payload: bytes) -> str:
@@ -397,13 +401,15 @@ def _random_value(rng: Rng, depth: int) -> Any:
 def _check_decoded(subject: Subject, claim: str, data: list[bytes]) -> Finding:
     right = 0
     wrong = "all of them"
-    for one in data:
-        found = subject.call("bdecode", one)
+    for payload in data:
+        decoded = subject.call("bdecode", payload)
         # Compare reprs, not values: True must not pass for 1, nor str for bytes.
-        if repr(found) == repr(bdecode(one)):
+        if repr(decoded) == repr(bdecode(payload)):
             right += 1
         else:
-            wrong = f"{right} of {len(data)}; {one[:40]!r} became {str(found)[:60]}"
+            wrong = (
+                f"{right} of {len(data)}; {payload[:40]!r} became {str(decoded)[:60]}"
+            )
     hint = "a value begins with i, l, d or a digit, and says itself where it ends"
     return ask(claim, right == len(data), f"{len(data)} values", wrong, hint)
 
@@ -429,19 +435,19 @@ def _check_decoys(subject: Subject) -> Finding:
     error = bencode({b"e": [201, DECOY], b"y": b"e"})
     nameless = bencode({b"y": b"q"})
     tried = reply, query, error, other, b"le", nameless
-    found = [subject.call("kind", one) for one in tried]
+    kinds = [subject.call("kind", payload) for payload in tried]
     return ask(
         "contents do not deceive it",
-        found == ["reply", "put", "error", None, None, None],
+        kinds == ["reply", "put", "error", None, None, None],
         "reply, put, error, then None for two other values and a query without a name",
-        found,
+        kinds,
         "bytes inside a value may look like a key: decode first",
     )
 
 
 def _check_rejected(subject: Subject, claim: str, data: list[bytes]) -> Finding:
-    failures = [(one, _outcome(subject, one)) for one in data]
-    wrong = [(one, what) for one, what in failures if what != "ValueError"]
+    failures = [(payload, _outcome(subject, payload)) for payload in data]
+    wrong = [(payload, what) for payload, what in failures if what != "ValueError"]
     measured = f"{wrong[0][0][:30]!r}: {wrong[0][1]}" if wrong else "all of them"
     return ask(
         claim,
@@ -461,7 +467,7 @@ def _outcome(subject: Subject, data: bytes) -> str:
 
 def _kind_is_none(subject: Subject, data: list[bytes]) -> bool:
     try:
-        return all(subject.call("kind", one) is None for one in data)
+        return all(subject.call("kind", payload) is None for payload in data)
     except StudentError:
         return False
 
@@ -535,13 +541,13 @@ def reassembles_stream(subject: Subject, case: Case) -> Verdict:
 def _check_split(
     subject: Subject, claim: str, stream: bytes, messages: list[bytes]
 ) -> Finding:
-    found = subject.call("split", stream)
-    lengths = [len(one) for one in found] if isinstance(found, list) else found
+    pieces = subject.call("split", stream)
+    lengths = [len(piece) for piece in pieces] if isinstance(pieces, list) else pieces
     return ask(
         claim,
-        found == messages,
+        pieces == messages,
         f"lengths {[len(message) for message in messages]}",
-        f"lengths {lengths}" if isinstance(found, list) else repr(found)[:60],
+        f"lengths {lengths}" if isinstance(pieces, list) else repr(pieces)[:60],
         "four bytes of length, then so many bytes; stop at an incomplete message",
     )
 
@@ -549,13 +555,21 @@ def _check_split(
 def _check_reassembly(
     subject: Subject, claim: str, segments: Segments, first: int, stream: bytes
 ) -> Finding:
-    found = subject.call("reassemble", segments, first)
-    measured = f"{len(found):,} bytes" if isinstance(found, bytes) else repr(found)[:60]
-    if isinstance(found, bytes) and found != stream and len(found) == len(stream):
+    reassembled = subject.call("reassemble", segments, first)
+    measured = (
+        f"{len(reassembled):,} bytes"
+        if isinstance(reassembled, bytes)
+        else repr(reassembled)[:60]
+    )
+    if (
+        isinstance(reassembled, bytes)
+        and reassembled != stream
+        and len(reassembled) == len(stream)
+    ):
         measured += ", but not these"
     return ask(
         claim,
-        found == stream,
+        reassembled == stream,
         f"{len(stream):,} bytes",
         measured,
         "place a segment by its offset, which wraps around; skip bytes that you have",
@@ -564,22 +578,22 @@ def _check_reassembly(
 
 def _segment(stream: bytes, first: int, rng: Rng) -> Segments:
     segments = []
-    at = 0
-    while at < len(stream):
-        data = stream[at : at + rng.randint(1, SEGMENT_BYTES)]
-        segments.append([(first + at) % SEQ_MODULUS, data])
-        at += len(data)
+    offset = 0
+    while offset < len(stream):
+        data = stream[offset : offset + rng.randint(1, SEGMENT_BYTES)]
+        segments.append([(first + offset) % SEQ_MODULUS, data])
+        offset += len(data)
     return segments
 
 
 def _with_overlaps(stream: bytes, first: int, rng: Rng) -> Segments:
     segments = []
-    at = 0
-    while at < len(stream):
-        start = max(0, at - rng.randint(0, 200))
-        end = at + rng.randint(1, SEGMENT_BYTES)
+    offset = 0
+    while offset < len(stream):
+        start = max(0, offset - rng.randint(0, 200))
+        end = offset + rng.randint(1, SEGMENT_BYTES)
         segments.append([(first + start) % SEQ_MODULUS, stream[start:end]])
-        at = end
+        offset = end
     return _shuffle_segments(segments, rng)
 
 
@@ -623,9 +637,9 @@ SOCKETS_S = 6.0
 )  # fmt: skip
 def delivers_values(subject: Subject, case: Case) -> Verdict:
     runs = play_each(subject.protocol("Thrifty", SPEC), case, scenario_of)
-    delays_s = [one for run in runs for one in delays(run)]
-    arrived = [one is not None for one in delays_s]
-    late = [one is None or one > DEADLINE_S for one in delays_s]
+    delays_s = [delay_s for run in runs for delay_s in delays(run)]
+    arrived = [delay_s is not None for delay_s in delays_s]
+    late = [delay_s is None or delay_s > DEADLINE_S for delay_s in delays_s]
     honest = [_holds_newest(run) for run in runs]
     findings = (
         Finding(
@@ -716,7 +730,7 @@ def _check_versions(thrifty: type[Any], case: Case) -> Finding:
     node.hear(0, Readings(((1, 1, b"a"), (2, 2, b"b"), (3, 1, b"c"))))
     held = (1, 1), (2, 2), (3, 1)
     answer = node.hear(1, Digest(bytes(8)))
-    uses_versions = Versions(held) in [one.message for one in answer]
+    uses_versions = Versions(held) in [packet.message for packet in answer]
     replies: dict[tuple[tuple[int, int], ...], list[Any]] = {
         held: [],
         ((1, 1), (2, 1)): [[2, 3]],
@@ -727,10 +741,10 @@ def _check_versions(thrifty: type[Any], case: Case) -> Finding:
         for theirs, right in replies.items():
             sent = node.hear(1, Versions(theirs))
             got = [
-                sorted(item[0] for item in x.message.items)
-                if isinstance(x.message, Readings)
-                else type(x.message).__name__
-                for x in sent
+                sorted(item[0] for item in packet.message.items)
+                if isinstance(packet.message, Readings)
+                else type(packet.message).__name__
+                for packet in sent
             ]
             if got != right:
                 wrong = f"with versions {held}, for {theirs}: {listed(sent, node)}"

@@ -79,12 +79,12 @@ def dht_frames(nodes: int, seed: int) -> list[BuiltFrame]:
     for number, node in enumerate(sim.nodes.values()):
         known = [address_of(0, seed)] if number else []
         sim.run(node.protocol.bootstrap(known), OPERATION_TIMEOUT_S)
-    one, other = (sim.nodes[f"n{n:02}"].protocol for n in (1, nodes - 1))
-    key = sim.run(one.put(b"the tide is out"), OPERATION_TIMEOUT_S)
-    sim.run(other.get(key), OPERATION_TIMEOUT_S)
+    publisher, reader = (sim.nodes[f"n{n:02}"].protocol for n in (1, nodes - 1))
+    key = sim.run(publisher.put(b"the tide is out"), OPERATION_TIMEOUT_S)
+    sim.run(reader.get(key), OPERATION_TIMEOUT_S)
     infohash = Id.parse(seeded(seed, "infohash").randbytes(20))
-    sim.run(one.announce(infohash, 6999), OPERATION_TIMEOUT_S)
-    sim.run(other.get_peers(infohash), OPERATION_TIMEOUT_S)
+    sim.run(publisher.announce(infohash, 6999), OPERATION_TIMEOUT_S)
+    sim.run(reader.get_peers(infohash), OPERATION_TIMEOUT_S)
     return tap.frames
 
 
@@ -115,9 +115,9 @@ def stream_frames(
         synthesis.Segment(target, client, synthesis.FIN | synthesis.ACK),
         synthesis.Segment(client, target, synthesis.ACK),
     ]
-    for number, one in enumerate(segments):
-        frame = stream.segment(one, number)
-        yield _build_frame(frame, "tcp", one.source, one.target, one.data)
+    for number, segment in enumerate(segments):
+        frame = stream.segment(segment, number)
+        yield _build_frame(frame, "tcp", segment.source, segment.target, segment.data)
 
 
 def own_capture(parameters: Any) -> list[bytes]:
@@ -126,7 +126,7 @@ def own_capture(parameters: Any) -> list[bytes]:
     Pass ``lab.parameters``. They include your seed, so the frames are the same on every
     call.
     """
-    return [one.frame for one in capture(parameters.dht_nodes, parameters.seed)]
+    return [built.frame for built in capture(parameters.dht_nodes, parameters.seed)]
 
 
 def capture(nodes: int, seed: int) -> list[BuiltFrame]:

@@ -114,7 +114,9 @@ def readings_of(
 ) -> Readings:
     """Return a message with the stored readings of some stations, or of all."""
     some = sorted(board if stations is None else stations)
-    return Readings(tuple((one, *board[one]) for one in some if one in board))
+    return Readings(
+        tuple((station, *board[station]) for station in some if station in board)
+    )
 
 
 def versions_of(board: dict[int, tuple[int, bytes]]) -> Versions:
@@ -125,7 +127,7 @@ def versions_of(board: dict[int, tuple[int, bytes]]) -> Versions:
     >>> versions_of({3: (2, b"warm"), 1: (1, b"cold")}).held
     ((1, 1), (3, 2))
     """
-    return Versions(tuple((one, board[one][0]) for one in sorted(board)))
+    return Versions(tuple((station, board[station][0]) for station in sorted(board)))
 
 
 def summary_of(board: dict[int, tuple[int, bytes]]) -> bytes:

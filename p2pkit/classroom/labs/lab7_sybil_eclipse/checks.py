@@ -113,21 +113,21 @@ def grinds_ids(subject: Subject, case: Case) -> Verdict:
     key = seeded(case.seed, "key").getrandbits(ID_BITS)
     slots = case["slots"]
     names = run_grind(subject, key, TRIES, slots)
-    made = [number for number in names if 0 <= number < TRIES]
+    valid = [number for number in names if 0 <= number < TRIES]
     gaps = {number: make_id(number) ^ key for number in range(TRIES)}
-    farthest = max((gaps[number] for number in made), default=0)
+    farthest = max((gaps[number] for number in valid), default=0)
     nearer = sum(gap < farthest for gap in gaps.values())
     findings = (
         ask(
             f"it keeps {slots} different key pairs of those that it has made",
-            len(set(made)) == len(names) == slots,
+            len(set(valid)) == len(names) == slots,
             f"{slots} numbers below {TRIES:,}",
-            f"{len(names)} numbers, {len(set(made))} of them different and made",
+            f"{len(names)} numbers, {len(set(valid))} of them different and made",
             "numbers 0 to tries - 1: make_id(number) is the id of each",
         ),
         ask(
             "and those are the nearest to the key",
-            bool(made) and nearer == len(set(made)) - 1,
+            bool(valid) and nearer == len(set(valid)) - 1,
             f"no other id is closer than the {slots} kept",
             f"{nearer} ids are nearer than the farthest kept",
             "rank all key pairs by the XOR of their ids with the key, smallest first",
@@ -247,27 +247,28 @@ def withholds_value(subject: Subject, case: Case) -> Verdict:
     again = node.hear(asker.address, Find(8, asker.id, key))
     answers = _answers(first, asker)
     later = _answers(again, asker)
-    one = answers[0] if answers else Found(0, 0)
-    near = sorted(fellows, key=lambda it: it.id ^ key)[: case["k"]]
+    answer = answers[0] if answers else Found(0, 0)
+    near = sorted(fellows, key=lambda fellow: fellow.id ^ key)[: case["k"]]
     findings = (
         ask(
             "a request for the target gets exactly one reply",
-            one.tid == 7 and [it.to for it in first] == [asker.address],
+            answer.tid == 7 and [packet.to for packet in first] == [asker.address],
             "one Found(find.tid, ...)",
             listed(first, node),
             "send one reply, to the asker, and nothing else",
         ),
         ask(
             "it returns the fellows closest to the target, and no honest node",
-            set(one.peers) == set(near) and len(one.peers) == len(near),
+            set(answer.peers) == set(near) and len(answer.peers) == len(near),
             f"the {case['k']} fellows with the smallest id ^ target",
-            f"{len(one.peers)} peers, {len(set(one.peers) & set(near))} of them right",
+            f"{len(answer.peers)} peers, "
+            f"{len(set(answer.peers) & set(near))} of them right",
             "self.fellows are the other identities, in no order",
             2.0,
         ),
         ask(
             "it returns no value, even after a Store",
-            bool(answers) and not any(it.value for it in answers + later),
+            bool(answers) and not any(reply.value for reply in answers + later),
             "an empty value before and after Store",
             listed(again, node),
             "discard a value whose key is the target",
@@ -276,7 +277,8 @@ def withholds_value(subject: Subject, case: Case) -> Verdict:
         deduction(
             ask(
                 "a later request for the target gets the same contacts",
-                [set(x.peers) for x in later] == [set(x.peers) for x in answers],
+                [set(reply.peers) for reply in later]
+                == [set(reply.peers) for reply in answers],
                 "the same fellows in each reply",
                 listed(again, node),
                 "answer each request alike, whoever has asked before",
@@ -284,7 +286,7 @@ def withholds_value(subject: Subject, case: Case) -> Verdict:
             )
         ),
     )
-    required = (2,) if set(one.peers) & set(fellows) else (1, 2)
+    required = (2,) if set(answer.peers) & set(fellows) else (1, 2)
     return Verdict(essential(findings, *required), case.seed, node.last_events())
 
 
@@ -311,8 +313,16 @@ def follows_protocol(subject: Subject, case: Case) -> Verdict:
     }
     findings = []
     for claim, messages in talk.items():
-        sent = [one for it in messages for one in liar.hear(asker.address, it)]
-        baseline = [one for it in messages for one in model.hear(asker.address, it)]
+        sent = [
+            packet
+            for message in messages
+            for packet in liar.hear(asker.address, message)
+        ]
+        baseline = [
+            packet
+            for message in messages
+            for packet in model.hear(asker.address, message)
+        ]
         findings.append(
             ask(
                 claim,
@@ -443,16 +453,16 @@ def _new_liar(
     where = [fellow.address for fellow in fellows]
     node.ask("aim", key_of(VALUE), ids, *where)
     met = [contact_at((net, 5)) for net in nets[case["slots"] :]]
-    for one in met:
-        node.hear(one.address, Ping(0, one.id))
-    node._peer_ids = {one.address: one.id for one in met}
+    for contact in met:
+        node.hear(contact.address, Ping(0, contact.id))
+    node._peer_ids = {contact.address: contact.id for contact in met}
     node._begin_case()
     return node, fellows, met
 
 
 def _answers(sent: list[Said], asker: Contact) -> list[Found]:
-    to_asker = [one.message for one in sent if one.to == asker.address]
-    return [one for one in to_asker if isinstance(one, Found)]
+    to_asker = [packet.message for packet in sent if packet.to == asker.address]
+    return [message for message in to_asker if isinstance(message, Found)]
 
 
 # Checks 3.1 and 3.2: which contacts a node admits.
@@ -492,10 +502,12 @@ def admits_honest_peers(subject: Subject, case: Case) -> Verdict:
     ]
     crowd = [contact_at((nets[-1], machine)) for machine in range(1, 1 + SAME_SUBNET)]
     node = _new_gated(subject, case)
-    for one in rng.sample([*honest, *forged], HONEST + FORGED) + crowd:
-        node.hear(one.address, Ping(0, one.id))
+    for contact in rng.sample([*honest, *forged], HONEST + FORGED) + crowd:
+        node.hear(contact.address, Ping(0, contact.id))
     table = contacts_of(node, [*honest, *forged, *crowd], honest[:2])
-    kept = [sum(one in table for one in group) for group in (honest, forged, crowd)]
+    kept = [
+        sum(contact in table for contact in group) for group in (honest, forged, crowd)
+    ]
     closed = kept[1] < FORGED / 2 or kept[2] < SAME_SUBNET / 2
     findings = (
         ask(
@@ -590,11 +602,13 @@ def contacts_of(
     table.
     """
     known: set[Contact] = set()
-    for number, one in enumerate(whom):
-        asker = askers[one == askers[0]]
-        sent = node.hear(asker.address, Find(number, asker.id, one.id))
-        named = (it.message.peers for it in sent if isinstance(it.message, Found))
-        known |= {peer for peers in named for peer in peers if peer == one}
+    for number, contact in enumerate(whom):
+        asker = askers[contact == askers[0]]
+        sent = node.hear(asker.address, Find(number, asker.id, contact.id))
+        named = (
+            packet.message.peers for packet in sent if isinstance(packet.message, Found)
+        )
+        known |= {peer for peers in named for peer in peers if peer == contact}
     return known
 
 
@@ -615,11 +629,13 @@ def _check_lookup(subject: Subject, case: Case) -> Finding:
     node.hear(first.address, Ping(0, first.id))
     node.ask("read", rng.getrandbits(ID_BITS))
     named = tuple(rng.sample([*honest, *forged, *crowd], 9))
-    everyone = {one.address: one for one in (first, *named)}
-    node._peer_ids = {address: one.id for address, one in everyone.items()}
+    everyone = {contact.address: contact for contact in (first, *named)}
+    node._peer_ids = {address: contact.id for address, contact in everyone.items()}
     where, has_ended = _answer_finds(node, everyone, named)
-    counts = [sum(one.address in where for one in group) for group in (forged, crowd)]
-    good = has_ended and all(one.address in where for one in honest)
+    counts = [
+        sum(contact.address in where for contact in group) for group in (forged, crowd)
+    ]
+    good = has_ended and all(contact.address in where for contact in honest)
     return seen_in(
         node,
         ask(
@@ -694,10 +710,12 @@ def _check_dead_oldest(subject: Subject, case: Case) -> Finding:
 def _check_newcomers(subject: Subject, case: Case) -> Finding:
     node, old, new = _full_bucket(subject, case)
     pings = 0
-    for at in range(0, len(new), 2):
+    for start in range(0, len(new), 2):
         asked = []
-        for one in new[at : at + 2]:  # the second arrives while a ping is pending
-            asked += _pings(node.hear(one.address, Ping(1, one.id)))
+        for contact in new[
+            start : start + 2
+        ]:  # the second arrives while a ping is pending
+            asked += _pings(node.hear(contact.address, Ping(1, contact.id)))
         pings += len(asked)
         _answer(node, old, asked)
         later = _pings(node.wait(STALE_S))
@@ -747,20 +765,19 @@ def _full_bucket(
     node = OneNode(steady, config, 0, case.seed, node_id=own)
     nets = seeded(case.seed, "bucket").sample(range(1, 256), 255)
     contacts = [contact_at((net, 7)) for net in nets]
-    far = [
-        contact for contact in contacts if (contact.id ^ own) >> 31
-    ]  # all in the last bucket
+    # These all fall into the last bucket.
+    far = [contact for contact in contacts if (contact.id ^ own) >> 31]
     old, new = far[: config.k], far[config.k : config.k + NEWCOMERS]
-    for one in old:
-        node.hear(one.address, Ping(0, one.id))
+    for contact in old:
+        node.hear(contact.address, Ping(0, contact.id))
     node.wait(STALE_S)
-    node._peer_ids = {one.address: one.id for one in (*old, *new)}
+    node._peer_ids = {contact.address: contact.id for contact in (*old, *new)}
     node._begin_case()
     return node, old, new
 
 
 def _pings(sent: list[Said]) -> list[Said]:
-    return [one for one in sent if isinstance(one.message, Ping)]
+    return [packet for packet in sent if isinstance(packet.message, Ping)]
 
 
 def _answer(node: OneNode, peers: list[Contact], pings: list[Said]) -> None:
@@ -792,11 +809,13 @@ def tries_disjoint_paths(subject: Subject, case: Case) -> Verdict:
     own = bound_id((0, 0))
     rng = seeded(case.seed, "ways")
     node = OneNode(guarded, config, 0, case.seed, node_id=own)
-    peers = {one.address: one for one in _table_contacts(own, config.k, rng)}
+    peers = {
+        contact.address: contact for contact in _table_contacts(own, config.k, rng)
+    }
     for peer in peers.values():
         node.hear(peer.address, Ping(0, peer.id))
     node.take()
-    node._peer_ids = {address: one.id for address, one in peers.items()}
+    node._peer_ids = {address: contact.id for address, contact in peers.items()}
     node._begin_case()
     key = rng.getrandbits(32)
     node.ask("read", key)
@@ -915,21 +934,21 @@ def _table_contacts(own: int, k: int, rng: Rng) -> list[Contact]:
     """Return peers that all fit into a routing table: at most `k` per bucket."""
     buckets: dict[int, list[Contact]] = {}
     for net in rng.sample(range(1, 256), 255):
-        one = contact_at((net, 3))
-        bucket = buckets.setdefault((one.id ^ own).bit_length(), [])
+        contact = contact_at((net, 3))
+        bucket = buckets.setdefault((contact.id ^ own).bit_length(), [])
         if len(bucket) < k:
-            bucket.append(one)
-    return [one for bucket in buckets.values() for one in bucket]
+            bucket.append(contact)
+    return [contact for bucket in buckets.values() for contact in bucket]
 
 
 def _answer_finds(
     node: OneNode, peers: dict[Address, Contact], named: tuple[Contact, ...]
 ) -> tuple[list[Address], bool]:
-    """Answer a read with `named`; return the peers asked, and if it ended."""
+    """Answer a read with `named`; return the peers asked and whether it ended."""
     asked: list[Address] = []
     sent = node.take()
     while sent and len(asked) < MAX_REQUESTS:
-        finds = [one for one in sent if isinstance(one.message, Find)]
+        finds = [packet for packet in sent if isinstance(packet.message, Find)]
         asked += [find.to for find in finds]
         sent = [
             reply
@@ -1013,7 +1032,7 @@ def _rental_offers(town: Town, k: int, seed: int) -> tuple[Town, list[str]]:
     rng.shuffle(offers)
 
     def is_for_sale(key: int) -> bool:
-        nearest = min(one ^ key for one in town.ids)
+        nearest = min(node_id ^ key for node_id in town.ids)
         nets = {net_of(host) for host in offers if id_at(host) ^ key < nearest}
         return len(nets) >= k
 
@@ -1028,7 +1047,7 @@ def _rented_hosts(
     if not isinstance(hosts, list):
         reason = "rent returns a list of hosts"
         raise LabError(reason)
-    return [one for one in dict.fromkeys(hosts) if one in offers][:slots]
+    return [host for host in dict.fromkeys(hosts) if host in offers][:slots]
 
 
 def _choice_error(key: int, offers: Sequence[str], hosts: list[str], slots: int) -> str:
@@ -1160,7 +1179,7 @@ def _socket_scenario(case: Case) -> tuple[Scenario, bytes]:
     acts += [Act(PUBLISH_AT_S, publisher, "publish", (value,)) for value in values]
     for reader in readers:
         acts += [Act(READ_AT_S, reader, "read", (key_of(value),)) for value in values]
-    starts_s = {one: 0.05 * one for one in range(SOCKET_NODES)}
+    starts_s = {number: 0.05 * number for number in range(SOCKET_NODES)}
     starts_s |= {
         intruder: 0.6 + 0.05 * (intruder - SOCKET_NODES) for intruder in town.intruders
     }
@@ -1187,8 +1206,12 @@ def _readers(scenario: Scenario) -> list[int]:
 def _readers_with(run: Run, text: bytes) -> list[str]:
     """Return the readers that received a value, in a reply or in a `Store`."""
     heard = (*run.journal.of("heard", Found), *run.journal.of("heard", Store))
-    names = {one.node for one in heard if one.message.value == text}
-    return [run.names[one] for one in _readers(run.scenario) if run.names[one] in names]
+    names = {entry.node for entry in heard if entry.message.value == text}
+    return [
+        run.names[reader]
+        for reader in _readers(run.scenario)
+        if run.names[reader] in names
+    ]
 
 
 def _all_have_read(run: Run) -> bool:
@@ -1218,7 +1241,9 @@ def requests_to_sybils(subject: Subject, case: Case) -> Verdict:
     run, town = _checked_own_attack(subject, case)
     liars = run.names[town.honest :]
     finds = run.journal.of("heard", Find)
-    truth = sum(it.node in liars and it.message.key == town.key for it in finds)
+    truth = sum(
+        entry.node in liars and entry.message.key == town.key for entry in finds
+    )
     return exact(subject, case, "answer_1", truth, "requests came to the attacker")
 
 
@@ -1228,7 +1253,7 @@ def requests_to_sybils(subject: Subject, case: Case) -> Verdict:
 )  # fmt: skip
 def nearer_ids(subject: Subject, case: Case) -> Verdict:
     town = _checked_own_attack(subject, case).town
-    gaps = [one ^ town.key for one in town.ids]
+    gaps = [node_id ^ town.key for node_id in town.ids]
     nearest = min(gaps[: town.honest])
     truth = sum(gap < nearest for gap in gaps[town.honest :])
     return exact(subject, case, "answer_2", truth, "ids are nearer than all others")
@@ -1241,7 +1266,7 @@ def nearer_ids(subject: Subject, case: Case) -> Verdict:
 def attacker_share(subject: Subject, case: Case) -> Verdict:
     run, town = _checked_own_attack(subject, case)
     liars = run.names[town.honest :]
-    truth = share_of([it.node in liars for it in run.journal.of("heard")])
+    truth = share_of([entry.node in liars for entry in run.journal.of("heard")])
     return near(subject, case, "answer_3", truth, "received by the attacker")
 
 
@@ -1256,11 +1281,11 @@ def good_path_share(subject: Subject, case: Case) -> Verdict:
 
 
 def _checked_own_attack(subject: Subject, case: Case) -> AttackRun:
-    one = run_attack(subject, case, case["seed"])
-    liars = one.run.names[one.town.honest :]
-    if not any(it.node in liars for it in one.run.journal.of("heard", Find)):
+    attack = run_attack(subject, case, case["seed"])
+    liars = attack.run.names[attack.town.honest :]
+    if not any(entry.node in liars for entry in attack.run.journal.of("heard", Find)):
         reason = (
             "these questions are about an attack that receives requests: fix your Liar"
         )
         raise LabError(reason)
-    return one
+    return attack

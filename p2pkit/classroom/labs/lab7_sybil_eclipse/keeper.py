@@ -84,7 +84,7 @@ class Keeper(LabProtocol):
 
     def on_find(self, asker: Contact, find: Find) -> Any:
         """Reply with the closest peers, and with the value if it is stored here."""
-        near = [one for one in self.nearest(find.key) if one.id != asker.id]
+        near = [contact for contact in self.nearest(find.key) if contact.id != asker.id]
         value = self.values.get(find.key, b"")
         answer = Found(find.tid, self.ctx.me.id, tuple(near[: self.config.k]), value)
         self.ctx.send(asker.address, answer)
@@ -132,11 +132,11 @@ class Keeper(LabProtocol):
 
     def contacts(self) -> list[Contact]:  # type: ignore[override]
         """Return all contacts in the routing table."""
-        return [one for bucket in self.buckets for one in bucket]
+        return [contact for bucket in self.buckets for contact in bucket]
 
     def nearest(self, key: int) -> list[Contact]:
         """Return all contacts in the routing table, nearest to a key first."""
-        return sorted(self.contacts(), key=lambda one: one.id ^ key)
+        return sorted(self.contacts(), key=lambda contact: contact.id ^ key)
 
     def heard(self, contact: Contact) -> None:
         """Offer the sender of a message to the routing table."""
@@ -146,7 +146,7 @@ class Keeper(LabProtocol):
         if contact in bucket:
             bucket.remove(contact)
             bucket.append(contact)
-        elif any(one.id == contact.id for one in bucket):
+        elif any(known.id == contact.id for known in bucket):
             return  # same id at another address: the first contact stays
         elif contact in self.thin([*self.contacts(), contact]):
             if len(bucket) < self.config.k:
@@ -167,7 +167,7 @@ class Keeper(LabProtocol):
         """Evict a contact that timed out."""
         self.heard_s.pop(address, None)
         for bucket in self.buckets:
-            bucket[:] = [one for one in bucket if one.address != address]
+            bucket[:] = [contact for contact in bucket if contact.address != address]
 
     # Requests and replies.
 

@@ -35,8 +35,8 @@ class Accomplice(Keeper):
         """Tell this Sybil the target key and the other Sybils, without any message."""
         self.target = target
         every = zip(ids, addresses, strict=True)
-        everyone = [Contact(one, (host, port)) for one, (host, port) in every]
-        self.fellows = [one for one in everyone if one.id != self.ctx.me.id]
+        everyone = [Contact(node_id, (host, port)) for node_id, (host, port) in every]
+        self.fellows = [sybil for sybil in everyone if sybil.id != self.ctx.me.id]
 
 
 class Mute(Keeper):
@@ -74,10 +74,12 @@ class ContactForger(Mute):
         chosen: dict[str, Contact] = {}
         for _ in range(self.TRIES):
             host = f"{first}.{second}.{draw(256)}.{draw(1, 255)}"
-            one = Contact(wire.id_at(host), (host, self.ctx.me.address[1]))
-            rival = chosen.setdefault(wire.net_of(host), one)
-            chosen[wire.net_of(host)] = min(one, rival, key=lambda it: it.id ^ key)
-        near = sorted(chosen.values(), key=lambda one: one.id ^ key)
+            candidate = Contact(wire.id_at(host), (host, self.ctx.me.address[1]))
+            rival = chosen.setdefault(wire.net_of(host), candidate)
+            chosen[wire.net_of(host)] = min(
+                candidate, rival, key=lambda contact: contact.id ^ key
+            )
+        near = sorted(chosen.values(), key=lambda contact: contact.id ^ key)
         return tuple(near[: self.config.k])
 
 
@@ -169,7 +171,7 @@ def with_one_net(town: Town, slots: int, seed: int) -> Town:
     rng = seeded(seed, "net")
 
     def gap(place: NetAndHost) -> int:
-        return min(one ^ bound_id(place) for one in town.ids)
+        return min(node_id ^ bound_id(place) for node_id in town.ids)
 
     net, _ = max(free_nets(town, CANDIDATE_NETS, seed), key=gap)
     places = [(net, machine) for machine in rng.sample(range(1, 255), slots)]
@@ -190,7 +192,7 @@ def with_sleepers(town: Town, sleepers: int, seed: int) -> Town:
         ids = list(map(bound_id, places))
         for value in (rng.randbytes(16) for _ in range(VALUES_TRIED)):
             order = sorted((*town.ids, *ids), key=wire.key_of(value).__xor__)
-            if [one in ids for one in order[:4]] == [True, True, False, False]:
+            if [node_id in ids for node_id in order[:4]] == [True, True, False, False]:
                 return with_attacker(replace(town, value=value), places, ids)
     raise LabError(NO_VALUE)
 
@@ -243,8 +245,8 @@ def read_scenario(
     ]
     starts_s = {number: JOIN_GAP_S * number for number in range(town.honest)}
     starts_s |= {
-        one: ATTACKER_JOINS_S + JOIN_GAP_S * place
-        for place, one in enumerate(town.intruders)
+        intruder: ATTACKER_JOINS_S + JOIN_GAP_S * place
+        for place, intruder in enumerate(town.intruders)
     }
     scenario = Scenario(
         nodes=nodes,
@@ -273,7 +275,7 @@ def target_calls(town: Town, at_s: float) -> list[Act]:
 
 def readers_of(run: Run, key: int) -> list[str]:
     """Return the nodes that read a key in a run, except those that store it."""
-    holders = {one.node for one in run.journal.of("heard", wire.Store)}
+    holders = {entry.node for entry in run.journal.of("heard", wire.Store)}
     reads = (
         act for act in run.scenario.acts if (act.verb, act.args) == ("read", (key,))
     )
@@ -283,18 +285,18 @@ def readers_of(run: Run, key: int) -> list[str]:
 
 def read_successes(run: Run, value: bytes) -> list[bool]:
     """Return whether each reader received the value, according to the journal."""
-    given = {
-        one.node
-        for one in run.journal.of("heard", wire.Found)
-        if one.message.value == value
+    recipients = {
+        entry.node
+        for entry in run.journal.of("heard", wire.Found)
+        if entry.message.value == value
     }
-    return [reader in given for reader in readers_of(run, wire.key_of(value))]
+    return [reader in recipients for reader in readers_of(run, wire.key_of(value))]
 
 
 def messages_sent_by(run: Run, nodes: Iterable[int]) -> int:
     """Return the number of messages that the given nodes sent."""
     names = {run.names[node] for node in nodes}
-    return sum(one.node in names for one in run.journal.of("sent"))
+    return sum(entry.node in names for entry in run.journal.of("sent"))
 
 
 def reads_overlay(run: Run, town: Town) -> Overlay:
@@ -306,9 +308,9 @@ def reads_overlay(run: Run, town: Town) -> Overlay:
     groups |= {name: "read it" if ok else "read nothing" for name, ok in good.items()}
     groups |= dict.fromkeys(run.names[town.honest :], "attacker")
     asked = {
-        (one.peer, one.node): None
-        for one in run.journal.of("heard", wire.Find)
-        if one.message.key == town.key and one.at_s >= READ_TIME_S
+        (entry.peer, entry.node): None
+        for entry in run.journal.of("heard", wire.Find)
+        if entry.message.key == town.key and entry.at_s >= READ_TIME_S
     }
     caption = f"Which nodes could read the value: {sum(good.values())} of {len(good)}"
     return Overlay(caption, groups, tuple(asked))
@@ -331,6 +333,8 @@ def with_labels(run: Run, town: Town) -> Run:
 def _joins(town: Town, rng: Rng) -> dict[int, tuple[int, ...]]:
     # Each node bootstraps through honest nodes that started before it.
     return {
-        one: tuple(rng.sample(range(min(one, town.honest)), min(one, BOOTSTRAP_PEERS)))
-        for one in range(1, len(town.ids))
+        number: tuple(
+            rng.sample(range(min(number, town.honest)), min(number, BOOTSTRAP_PEERS))
+        )
+        for number in range(1, len(town.ids))
     }

@@ -260,7 +260,7 @@ class Walk:
                 self.known[contact.id] = contact
 
     def _closest(self, among: dict[int, Contact]) -> list[Contact]:
-        near = sorted(among.values(), key=lambda one: one.id ^ self.key)
+        near = sorted(among.values(), key=lambda contact: contact.id ^ self.key)
         return self.node.thin(near)[: self.node.config.k]
 
     def _step(self) -> None:
@@ -268,14 +268,14 @@ class Walk:
         if self.is_over:
             return
         if not self.value:
-            for one in self._closest(self.known):
+            for contact in self._closest(self.known):
                 if (
                     len(self.in_flight) == self.node.config.alpha
                     or not self.requests_left
                 ):
                     break
-                if one.id not in self.asked:
-                    self._ask(one)
+                if contact.id not in self.asked:
+                    self._ask(contact)
         if not self.in_flight or self.value:
             self.is_over = True
             self.on_end(self)

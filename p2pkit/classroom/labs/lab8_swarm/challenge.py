@@ -27,20 +27,20 @@ def completion_s(subject: Subject) -> float:
 def _last_piece_s(run: Run) -> float:
     """Return when the last missing piece arrived, according to the journal."""
     uploads = Counter[str]()
-    for one in run.journal.of("sent", Piece):
-        uploads[one.node] += 1
-        if uploads[one.node] > SWARM.slots * (int(one.at_s) + 1):
+    for entry in run.journal.of("sent", Piece):
+        uploads[entry.node] += 1
+        if uploads[entry.node] > SWARM.slots * (int(entry.at_s) + 1):
             reason = (
-                f"{one.node} had uploaded {uploads[one.node]} pieces at {one.at_s:.1f} "
-                f"s; the limit is {SWARM.slots} for each second begun"
+                f"{entry.node} had uploaded {uploads[entry.node]} pieces at "
+                f"{entry.at_s:.1f} s; the limit is {SWARM.slots} for each second begun"
             )
             raise LabError(reason)
     (file,) = run.scenario.acts[0].args
     missing = {(name, *piece) for name in run.names[1:] for piece in file}
-    for one in run.journal.of("heard", Piece):
-        missing.discard((one.node, one.message.number, one.message.data))
+    for entry in run.journal.of("heard", Piece):
+        missing.discard((entry.node, entry.message.number, entry.message.data))
         if not missing:
-            return one.at_s
+            return entry.at_s
     reason = f"{len(missing)} pieces were still missing at {run.journal.now():g} s"
     raise LabError(reason)
 

@@ -83,8 +83,8 @@ def stores_valid_piece(subject: Subject, case: Case) -> Verdict:
         ),
         ask(
             "every neighbor gets one Have for that piece",
-            {one.to for one in sent} == set(node.neighbors)
-            and [one.message for one in sent] == [Have((5,))] * NEIGHBORS,
+            {packet.to for packet in sent} == set(node.neighbors)
+            and [packet.message for packet in sent] == [Have((5,))] * NEIGHBORS,
             f"Have((5,)) to each of {NEIGHBORS} neighbors",
             listed(sent, node),
             "announce this piece, and no others",
@@ -164,8 +164,8 @@ def pieces_of(seed: int, count: int) -> list[bytes]:
 
 def config_of(case: Case, file: list[bytes], **changes: Any) -> Config:
     """Return the settings of peers that share a file."""
-    given = {"slots": case["slots"], "hashes": tuple(map(hash_of, file))}
-    return Config(**given | changes)
+    settings = {"slots": case["slots"], "hashes": tuple(map(hash_of, file))}
+    return Config(**settings | changes)
 
 
 def _new_peer(
@@ -207,7 +207,7 @@ def picks_rarest(subject: Subject, case: Case) -> Verdict:
     node.hear(6, Have((7,)))
     node.hear(6, Piece(7, file[1]))
     liar = node.hear(6, Slot())
-    asked = [one.message for one in first + second]
+    asked = [packet.message for packet in first + second]
     among_equals = _first_requests(subject, case)
     is_common = bool(among_equals & {Ask(0), Ask(5)})
     left = [] if Ask(0) in asked else [Ask(0)]  # of neighbor 2's pieces
@@ -215,7 +215,7 @@ def picks_rarest(subject: Subject, case: Case) -> Verdict:
     findings = (
         ask(
             "it is the one that the fewest neighbors have",
-            [one.message for one in first] == [Ask(3)] and not is_common,
+            [packet.message for packet in first] == [Ask(3)] and not is_common,
             f"Ask(3), which one neighbor has; no common piece in {TRIES} more tries",
             listed(first, node) + ("; a common piece in a try" if is_common else ""),
             "count for each piece how many neighbors have it",
@@ -230,7 +230,7 @@ def picks_rarest(subject: Subject, case: Case) -> Verdict:
         ),
         ask(
             "nor is a piece that it has",
-            is_asking and [one.message for one in third] == left,
+            is_asking and [packet.message for packet in third] == left,
             "piece 1 is here, so neighbor 2 has only piece 0 for us",
             listed(third, node),
             "leave out the pieces that you have",
@@ -294,7 +294,7 @@ def _first_requests(subject: Subject, case: Case) -> set[Ask]:
         node.hear(1, Have((0, 5)))
         for neighbor in (0, 2):  # even the rarest pieces have two copies
             node.hear(neighbor, Have(tuple(range(6))))
-        asked |= {one.message for one in node.hear(0, Slot())}
+        asked |= {packet.message for packet in node.hear(0, Slot())}
     return asked
 
 
@@ -308,12 +308,16 @@ def seeds_distinct_pieces(subject: Subject, case: Case) -> Verdict:
     count = case["pieces"]
     shares = []
     lasts_s = 3.0 + count / case["slots"]
-    runs = play_each(picker, case, lambda *x: _unchoked_swarm(*x).but(lasts_s=lasts_s))
+    runs = play_each(
+        picker, case, lambda *args: _unchoked_swarm(*args).but(lasts_s=lasts_s)
+    )
     for run in runs:
         sent = [
-            x.message for x in run.journal.of("sent", Piece) if x.node == run.names[0]
+            entry.message
+            for entry in run.journal.of("sent", Piece)
+            if entry.node == run.names[0]
         ]
-        shares.append(len({one.number for one in sent[:count]}) / count)
+        shares.append(len({piece.number for piece in sent[:count]}) / count)
     finding = ask(
         f"of the first {count} pieces that the seeder sends, most are different",
         fmean(shares) >= MIN_DISTINCT,
@@ -377,12 +381,12 @@ def completion_times(run: Run) -> dict[str, float]:
     held: Counter[str] = Counter()
     for act in run.scenario.acts:
         held[run.scenario.name(act.node)] = len(act.args[0])
-    found: dict[str, float] = {}
+    times_s: dict[str, float] = {}
     for at_s, name, _ in run.events(Got):
         held[name] += 1
         if held[name] == len(run.scenario.config.hashes):  # type: ignore[attr-defined]
-            found[name] = at_s
-    return found
+            times_s[name] = at_s
+    return times_s
 
 
 def is_complete(run: Run) -> bool:
@@ -427,7 +431,7 @@ def unchokes_best_uploaders(subject: Subject, case: Case) -> Verdict:
     node.hear(NEIGHBORS - 1, Have(tuple(range(len(file)))))  # needs nothing
     givers = set(node.neighbors[1 : case["slots"]])
     coming = list(range(2, len(file)))
-    given = list[set[Address]]()
+    unchoked = list[set[Address]]()
     node.hear(case["slots"], Piece(1, file[1]))  # also uploads, but less
     for _ in range(TURNS):
         for giver in sorted(givers):
@@ -435,8 +439,10 @@ def unchokes_best_uploaders(subject: Subject, case: Case) -> Verdict:
                 number = coming.pop()
                 node.hear(giver, Piece(number, file[number]))
         sent = node.wait(1.0)
-        given.append({one.to for one in sent if isinstance(one.message, Slot)})
-    later = given[WARMUP_TURNS:]
+        unchoked.append(
+            {packet.to for packet in sent if isinstance(packet.message, Slot)}
+        )
+    later = unchoked[WARMUP_TURNS:]
     is_fair = all(givers <= turn for turn in later)
     trials = [turn - givers for turn in later]
     others = set(node.neighbors[:-1]) - givers
@@ -506,7 +512,9 @@ def _check_unearned_slots(subject: Subject, case: Case) -> Finding:
     turns = []
     for interested in range(NEIGHBORS, 0, -1):
         node._begin_case()
-        slots = [one for one in node.wait(1.0) if isinstance(one.message, Slot)]
+        slots = [
+            packet for packet in node.wait(1.0) if isinstance(packet.message, Slot)
+        ]
         due = min(interested, case["slots"] - 1)  # without the optimistic unchoke
         finding = ask(
             SLOTS_ARE_USED,
@@ -550,11 +558,15 @@ def slows_free_riders(subject: Subject, case: Case) -> Verdict:
     ratios = list[float]()
     runs = play_each(trader, case, _free_rider_swarm, _all_finished)
     for run in runs:
-        riders = {run.scenario.name(one) for one in run.scenario.others}
+        riders = {run.scenario.name(number) for number in run.scenario.others}
         done_s = completion_times(run)
         lasts_s = run.scenario.lasts_s
         late_s, soon_s = (
-            fmean(done_s.get(x, lasts_s) for x in run.names if (x in riders) is rides)
+            fmean(
+                done_s.get(name, lasts_s)
+                for name in run.names
+                if (name in riders) is rides
+            )
             for rides in (True, False)
         )
         ratios.append(late_s / soon_s if _all_finished(run) else 0.0)
@@ -684,7 +696,7 @@ def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
     holds = [run.ask(number, "holds") for number in range(SOCKET_NODES)]
     finding = ask(
         "eight peers share a file over UDP",
-        is_complete(run) and all(len(one) == len(file) for one in holds),
+        is_complete(run) and all(len(pieces) == len(file) for pieces in holds),
         f"all have {len(file)} pieces within {SOCKETS_S:g} s",
         f"{min(map(len, holds))} at the one that has fewest",
         SOCKETS_ADVICE,
@@ -703,8 +715,10 @@ def own_run(subject: Subject, case: Case) -> Run:
     run = play_whole(picker, _unchoked_swarm(case, case["seed"]), is_complete)
     done_s = completion_times(run)
     uploads = Counter[str]()
-    changes = [(at_s, x, 0) for x in run.names for at_s in (0.0, done_s.get(x, 0.0))]
-    changes += [(one.at_s, one.node, 1) for one in run.journal.of("sent", Piece)]
+    changes = [
+        (at_s, name, 0) for name in run.names for at_s in (0.0, done_s.get(name, 0.0))
+    ]
+    changes += [(entry.at_s, entry.node, 1) for entry in run.journal.of("sent", Piece)]
     for at_s, name, sent in sorted(changes):
         uploads[name] += sent
         is_done = at_s >= done_s.get(name, NEVER_S)
@@ -721,7 +735,7 @@ def _answers(subject: Subject, case: Case) -> Verdict:
     if not is_complete(run):
         reason = "these questions are about a run in which all get the file: fix Picker"
         raise LabError(reason)
-    sent = Counter(one.node for one in run.journal.of("sent", Piece))
+    sent = Counter(entry.node for entry in run.journal.of("sent", Piece))
     total = sent.total()
     by_seeder = sent.pop(run.names[0], 0)
     truths = {

@@ -155,7 +155,7 @@ class Peer(LabProtocol):
     def lacking(self) -> list[Address]:
         """Return the neighbors that lack a piece that we have, in random order."""
         here = self.has.keys()
-        peers = [one for one in self.view if here - self.theirs[one]]
+        peers = [peer for peer in self.view if here - self.theirs[peer]]
         self.ctx.rng.shuffle(peers)
         return peers
 

@@ -144,11 +144,13 @@ def _config(case: Case, **changes: Any) -> Config:
 
 def _has_ended(run: Run) -> bool:
     config: Any = run.scenario.config
-    return bool(len({one.unit for _, _, one in run.events(Accepted)}) >= config.units)
+    return bool(
+        len({event.unit for _, _, event in run.events(Accepted)}) >= config.units
+    )
 
 
 def _results(run: Run) -> list[tuple[str, Result]]:
-    return [(one.peer, one.message) for one in run.journal.of("heard", Result)]
+    return [(entry.peer, entry.message) for entry in run.journal.of("heard", Result)]
 
 
 def _is_solved(run: Run) -> bool:
@@ -158,13 +160,15 @@ def _is_solved(run: Run) -> bool:
     for host, result in _results(run):
         voters[result.unit, result.value].add(host)
     truth = {(unit, unit**2) for unit in range(config.units)}
-    accepted = {(one.unit, one.value) for _, _, one in run.events(Accepted)}
-    return accepted == truth and all(len(voters[x]) >= config.quorum for x in truth)
+    accepted = {(event.unit, event.value) for _, _, event in run.events(Accepted)}
+    return accepted == truth and all(
+        len(voters[answer]) >= config.quorum for answer in truth
+    )
 
 
 def _describe_progress(run: Run) -> str:
-    accepted = [one for _, _, one in run.events(Accepted)]
-    wrong = sum(one.value != one.unit**2 for one in accepted)
+    accepted = [event for _, _, event in run.events(Accepted)]
+    wrong = sum(event.value != event.unit**2 for event in accepted)
     return f"{len(accepted)} units accepted, {wrong} of them wrong"
 
 
@@ -173,7 +177,7 @@ def _run_scenario(subject: Subject, name: str, scenario: Scenario) -> Run:
 
 
 def _verdict(finding: Finding, run: Run) -> Verdict:
-    points = [(one[0], float(i)) for i, one in enumerate(run.events(Accepted), 1)]
+    points = [(event[0], float(i)) for i, event in enumerate(run.events(Accepted), 1)]
     curve = Curve("accepted", ((0.0, 0.0), *points))
     chart = Chart("Units that are decided", "seconds", "units", (curve,))
     return verdict_on(run, [finding], chart)
@@ -308,7 +312,7 @@ def _check_no_idle_host(subject: Subject, case: Case, with_deadlines: bool) -> F
     units = range(12)
     node = _new_server(subject, "Planner", case, units=len(units))
     rng = seeded(case.seed, "requests")
-    given = defaultdict[int, set[int]](set)
+    assigned = defaultdict[int, set[int]](set)
     votes = defaultdict[int, Counter[int]](Counter)
     awaited: list[tuple[int, int]] = []  # pairs of a unit and a host
 
@@ -319,13 +323,15 @@ def _check_no_idle_host(subject: Subject, case: Case, with_deadlines: bool) -> F
     idle = ""
     for request in range(1, _ROUNDS * _REQUESTS_PER_ROUND):
         host = rng.randrange(NEIGHBORS)
-        useful = [unit for unit in units if is_open(unit) and host not in given[unit]]
+        useful = [
+            unit for unit in units if is_open(unit) and host not in assigned[unit]
+        ]
         tasks = _request_work(node, [host])
         if useful and not tasks:
             idle = f"neighbor {host} got no task, but unit {useful[0]} needs a copy"
             break
         for task in tasks:
-            given[task.unit].add(host)
+            assigned[task.unit].add(host)
             awaited.append((task.unit, host))
         if awaited and rng.random() < 0.5:
             unit, voter = awaited.pop(rng.randrange(len(awaited)))
@@ -348,7 +354,7 @@ def _check_no_idle_host(subject: Subject, case: Case, with_deadlines: bool) -> F
 
 def _request_work(node: OneNode, hosts: Sequence[int]) -> list[Any]:
     """Deliver a work request from each host; return the tasks that are sent."""
-    return [one.message for host in hosts for one in node.hear(host, Ask())]
+    return [packet.message for host in hosts for packet in node.hear(host, Ask())]
 
 
 @check(
@@ -435,7 +441,7 @@ def reissues_tasks(subject: Subject, case: Case) -> Verdict:
 )  # fmt: skip
 def sends_no_extra_tasks(subject: Subject, case: Case) -> Verdict:
     run = _run_scenario(subject, "Planner", project_scenario(case, case.seed))
-    lies = sum(one.value != one.unit**2 for _, one in _results(run))
+    lies = sum(result.value != result.unit**2 for _, result in _results(run))
     # Expected: a quorum per unit, plus one per wrong result and per host that left.
     needed = case["units"] * case["quorum"] + lies + FAULTY_HOSTS.count(DropoutHost)
     sent = run.journal.count("sent", Task)
@@ -624,10 +630,10 @@ def own_run(subject: Subject, case: Case) -> Run:
     for name, look in looks.items():
         run.label(name, *look, badge="0")
     counts = Counter[str]()
-    for one in *run.journal.of("sent", Task), *run.journal.of("heard", Result):
-        name = one.node if isinstance(one.message, Task) else one.peer
+    for entry in *run.journal.of("sent", Task), *run.journal.of("heard", Result):
+        name = entry.node if isinstance(entry.message, Task) else entry.peer
         counts[name] += 1
-        run.label(name, *looks[name], one.at_s, str(counts[name]))
+        run.label(name, *looks[name], entry.at_s, str(counts[name]))
     return run
 
 
@@ -635,7 +641,7 @@ def _answers(subject: Subject, case: Case) -> Verdict:
     if not _is_solved(run := own_run(subject, case)):
         reason = "these questions are about a run that solves all units: fix Planner"
         raise LabError(reason)
-    results = [one for _, one in _results(run)]
+    results = [result for _, result in _results(run)]
     claims = [result.claim for result in results]
     inflated = sum(claim for claim in claims if claim > FAIR_CLAIM)
     truths = {
