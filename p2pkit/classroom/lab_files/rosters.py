@@ -188,10 +188,10 @@ def _table(rows: Rows, column: str) -> tuple[Rows, int] | None:
     return None
 
 
-def _id_column(path: Path, rows: Rows, at: int, column: str) -> int:
+def _id_column(path: Path, rows: Rows, heading_row: int, column: str) -> int:
     """Return the column with the ids; raise `LabError` if there are none or several."""
-    headings = rows[at]
-    below = [row for row in rows[at + 1 :] if not _why_skipped(row, headings)]
+    headings = rows[heading_row]
+    below = [row for row in rows[heading_row + 1 :] if not _why_skipped(row, headings)]
     if column:
         named = _columns_named(headings, {plain_word(column)})
         candidates = _filled(named, below) or named[:1]
@@ -233,15 +233,15 @@ def _filled(columns: Iterable[int], rows: Rows) -> list[int]:
     return [n for n in columns if any(_cell(row, n) for row in rows)]
 
 
-def _roster(path: Path, rows: Rows, at: int, column: int) -> Roster:
+def _roster(path: Path, rows: Rows, heading_row: int, column: int) -> Roster:
     """Return the roster of the students in the rows below the headings."""
     numbered: list[tuple[int, Student]] = []
     notes = []
     skipped = []
-    headings = rows[at]
+    headings = rows[heading_row]
     words = set(map(plain_word, headings))
     is_brightspace = words & {"orgdefinedid", "endoflineindicator"}
-    for number, row in enumerate(rows[at + 1 :], start=at + 2):
+    for number, row in enumerate(rows[heading_row + 1 :], start=heading_row + 2):
         name = _cell(row, column).removeprefix("#" if is_brightspace else "")
         missing = "" if name else f"it has no {headings[column]}"
         why = _why_skipped(row, headings) or missing
@@ -322,11 +322,11 @@ def _has_digit(text: str) -> bool:
 
 
 def _deduplicate(
-    path: Path, found: Iterable[tuple[int, Student]]
+    path: Path, numbered: Iterable[tuple[int, Student]]
 ) -> tuple[Student, ...]:
     """Return the students without repeats; refuse invalid and conflicting ids."""
     known: dict[str, tuple[int, Student]] = {}
-    for number, student in found:
+    for number, student in numbered:
         _require_id(path, number, student.id)
         before, other = known.setdefault(student.id.casefold(), (number, student))
         if other.id != student.id and _other_cells(other) != _other_cells(student):
@@ -341,9 +341,9 @@ def _deduplicate(
     return tuple(student for _, student in known.values())
 
 
-def _other_cells(one: Student) -> list[str]:
+def _other_cells(student: Student) -> list[str]:
     """Return the cells of a row other than the id."""
-    return [cell for cell in one.row if cell.casefold() != one.id.casefold()]
+    return [cell for cell in student.row if cell.casefold() != student.id.casefold()]
 
 
 def _require_id(path: Path, number: int, name: str) -> None:

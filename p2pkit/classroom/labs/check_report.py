@@ -178,26 +178,33 @@ def _mark_html(mark: str) -> str:
     return f'<b style="color:{COLORS[mark]}">{MARKS[mark]}</b>'
 
 
-def _finding_html(one: Finding) -> str:
-    sign = _mark_html(_mark(one))
+def _finding_html(finding: Finding) -> str:
+    sign = _mark_html(_mark(finding))
     details = "".join(
-        f"<br><small>{name}: {text_html(text)}</small>" for name, text in _details(one)
+        f"<br><small>{name}: {text_html(text)}</small>"
+        for name, text in _details(finding)
     )
-    text = one.claim if one.holds else f"{OUTCOMES[_mark(one)]}: {one.claim}"
+    text = (
+        finding.claim
+        if finding.holds
+        else f"{OUTCOMES[_mark(finding)]}: {finding.claim}"
+    )
     return f'<p style="margin:4px 0">{sign} {text_html(text)}{details}</p>'
 
 
-def _mark(one: Finding) -> str:
-    return "yes" if one.holds else "part" if one.share > 0 else "no"
+def _mark(finding: Finding) -> str:
+    return "yes" if finding.holds else "part" if finding.share > 0 else "no"
 
 
-def _details(one: Finding) -> Iterator[tuple[str, str]]:
-    if one.expected and not one.holds:
-        yield "expected", one.expected
-    if one.measured and not (one.holds and len(one.measured) > MAX_MEASURED_CHARS):
-        yield "measured", one.measured
-    if one.hint and not one.holds:
-        yield "try", one.hint
+def _details(finding: Finding) -> Iterator[tuple[str, str]]:
+    if finding.expected and not finding.holds:
+        yield "expected", finding.expected
+    if finding.measured and not (
+        finding.holds and len(finding.measured) > MAX_MEASURED_CHARS
+    ):
+        yield "measured", finding.measured
+    if finding.hint and not finding.holds:
+        yield "try", finding.hint
 
 
 def _details_html(title: str, lines: list[str]) -> str:
@@ -231,18 +238,18 @@ def svg_of(picture: Picture) -> str:
             return _exchange(picture)
 
 
-def _overlay(one: Overlay) -> str:
+def _overlay(overlay: Overlay) -> str:
     from p2pkit.view.model.picture import picture as compose
     from p2pkit.view.render.svg import write_svg
 
     graph = load("networkx").DiGraph()
-    for number, (name, group) in enumerate(one.nodes.items()):
+    for number, (name, group) in enumerate(overlay.nodes.items()):
         graph.add_node(name, id=number, role=group, state="alive", address="")
-    graph.add_edges_from(one.links, kind="link")
-    groups = sorted(set(one.nodes.values()))
-    shades = {name: groups.index(group) for name, group in one.nodes.items()}
+    graph.add_edges_from(overlay.links, kind="link")
+    groups = sorted(set(overlay.nodes.values()))
+    shades = {name: groups.index(group) for name, group in overlay.nodes.items()}
     drawn = compose(graph, None, "circle", shades)
-    fills = {one.nodes[dot.name]: dot.fill for dot in drawn.dots}
+    fills = {overlay.nodes[dot.name]: dot.fill for dot in drawn.dots}
     # Shapes and shades identify the groups; the ramp's numbers would mean nothing.
     legend = tuple(
         entry._replace(color=fills.get(entry.text, entry.color))
@@ -250,23 +257,23 @@ def _overlay(one: Overlay) -> str:
         if entry.mark != "ramp"
     )
     strands = tuple(strand._replace(color=LINK_COLOR) for strand in drawn.edge_groups)
-    drawn = drawn._replace(caption=one.title, legend=legend, edge_groups=strands)
+    drawn = drawn._replace(caption=overlay.title, legend=legend, edge_groups=strands)
     return write_svg(drawn)
 
 
-def _chart(one: Chart) -> str:
+def _chart(chart: Chart) -> str:
     from p2pkit.view import figures
 
     pyplot = load("matplotlib.pyplot", "view")
     with pyplot.rc_context(FIGURE_SETTINGS):
         ax: Any = figures.axes(6.0, 2.8)
-        looks = zip(one.curves, figures.LINES, strict=False)
+        looks = zip(chart.curves, figures.LINES, strict=False)
         for curve, (color, mark, dashes) in looks:
             xs, ys = zip(*curve.points, strict=True)
             marker = mark if len(xs) <= MAX_MARKERS else ""
             ax.plot(xs, ys, dashes, color=color, marker=marker, label=curve.name)
         ax.legend(frameon=False, fontsize=8)
-        figures.say(ax, one.title, one.x, one.y)
+        figures.say(ax, chart.title, chart.x, chart.y)
         file = io.StringIO()
         figure = ax.figure
         figure.savefig(file, format="svg", bbox_inches="tight", metadata={"Date": None})
@@ -274,11 +281,11 @@ def _chart(one: Chart) -> str:
     return file.getvalue()
 
 
-def _exchange(one: Exchange) -> str:
+def _exchange(exchange: Exchange) -> str:
     from p2pkit.view.render.lamport import space_time
 
     flights = [
         MessageTransit(sent_s, heard_s if heard_s >= 0 else None, a, b, label, b"")
-        for sent_s, heard_s, a, b, label in one.arrows
+        for sent_s, heard_s, a, b, label in exchange.arrows
     ]
     return space_time(flights).svg()

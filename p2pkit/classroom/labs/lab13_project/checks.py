@@ -47,12 +47,12 @@ def _conform(bed: Testbed, *words: str) -> list[Finding]:
     return [_rule(rule.claim, rule.ask, bed.client()) for rule in rules]
 
 
-def _differs(found: Iterable[str] | None, nodes: Iterable[Any]) -> str:
+def _differs(addresses: Iterable[str] | None, nodes: Iterable[Any]) -> str:
     """Describe how a result differs from the addresses of some nodes, in any order."""
-    if found is None:
+    if addresses is None:
         return "no result in time"
     wanted = Counter(map(where, nodes))
-    got = Counter(found)
+    got = Counter(addresses)
     missing = list(wanted - got)[:3]
     extra = list(got - wanted)[:3]
     return "" if got == wanted else f"missing: {missing}, not expected: {extra}"
@@ -430,12 +430,16 @@ def _forged_responses(bed: Testbed) -> object:
 
 
 def _malformed_responses(bed: Testbed) -> str:
-    def respond(change: Any, it: Any, query: Query) -> None:
-        values: Any = {b"id": it.ctx.me.id.to_bytes(20), b"token": b"x", b"nodes": b""}
+    def respond(change: Any, puppet: Any, query: Query) -> None:
+        values: Any = {
+            b"id": puppet.ctx.me.id.to_bytes(20),
+            b"token": b"x",
+            b"nodes": b"",
+        }
         if not isinstance(query, Ping) or change in false_ids:
             values = values | change if isinstance(change, dict) else change
         kind = b"e" if isinstance(values, list) else b"r"
-        it.send(bencode({b"t": query.tid, b"y": kind, kind: values}))
+        puppet.send(bencode({b"t": query.tid, b"y": kind, kind: values}))
 
     own = bed.node.me.id.to_bytes(20)
     false_ids = [{b"id": node_id} for node_id in (own, own[1:], own + b"x")]

@@ -551,15 +551,15 @@ def _search(
     return _Search(play_whole(protocol, scenario), asker, holders)
 
 
-def _found(one: _Search) -> bool:
-    return was_found(one.run, one.asker)
+def _found(search: _Search) -> bool:
+    return was_found(search.run, search.asker)
 
 
-def _ring_costs(case: Case, one: _Search) -> tuple[int, int]:
+def _ring_costs(case: Case, search: _Search) -> tuple[int, int]:
     """Return the minimum cost of an expanding-ring search, and the cost of a flood."""
     config = config_of(case)
-    holders = one.holders
-    laws = floods(nx.Graph(one.run.scenario.links), one.asker, config.ttls)
+    holders = search.holders
+    laws = floods(nx.Graph(search.run.scenario.links), search.asker, config.ttls)
     farthest = laws[max(config.ttls)]
     nearest = min(farthest.depth.get(holder, case["nodes"]) for holder in holders)
     # A ring is needed if the previous one did not reach the nearest holder.

@@ -96,7 +96,7 @@ def _is_within(place: int, after: int, upto: int, bits: int) -> bool:
 
     Examples
     --------
-    >>> [one for one in range(16) if _is_within(one, 14, 1, 4)]
+    >>> [key for key in range(16) if _is_within(key, 14, 1, 4)]
     [0, 1, 15]
     """
     size = 1 << bits

@@ -108,16 +108,16 @@ class Harness:
         self.node._peer_ids[contact.address] = contact.id
         return contact
 
-    def ping_from(self, one: Contact) -> list[Said]:
+    def ping_from(self, contact: Contact) -> list[Said]:
         """Deliver a contact's ping; return what the node sends, except the pong."""
-        sent = self.node.hear(one.address, Ping(1, one))
+        sent = self.node.hear(contact.address, Ping(1, contact))
         return [packet for packet in sent if packet.message != Pong(1, self.me)]
 
-    def pong(self, sent: list[Said], one: Contact) -> list[Said]:
+    def pong(self, sent: list[Said], contact: Contact) -> list[Said]:
         """Answer the node's last ping on behalf of a contact."""
         pings = [packet.message for packet in sent if isinstance(packet.message, Ping)]
         tag = pings[-1].tag if pings else 0
-        return self.node.hear(one.address, Pong(tag, one))
+        return self.node.hear(contact.address, Pong(tag, contact))
 
     def bucket(self, number: int = BUCKET) -> list[int]:
         """Return the ids in a bucket."""
@@ -514,16 +514,16 @@ class FakeOverlay:
             event for event in self.harness.node.ctx.events if isinstance(event, Ended)
         ]
 
-    def _known_by(self, one: Contact) -> tuple[Contact, ...]:
+    def _known_by(self, peer: Contact) -> tuple[Contact, ...]:
         """Return the contacts that a simulated peer replies with.
 
         Only peers near the target know its closest nodes; half omit silent nodes.
         """
-        rank = self.closest.index(one)
+        rank = self.closest.index(peer)
         first = rank // 3
         if rank < 2 * self.k:
             first = len(self.silent) if rank % 2 else 0
-        others = [contact for contact in self.closest[first:] if contact != one]
+        others = [contact for contact in self.closest[first:] if contact != peer]
         return tuple(others[: self.k])
 
     def _record(self, sent: list[Said]) -> list[Said]:
@@ -535,8 +535,8 @@ class FakeOverlay:
         self.max_in_flight = max(self.max_in_flight, self.in_flight)
         return sent
 
-    def _id(self, one: Said) -> int:
-        peer = self.by_address.get(one.to)
+    def _id(self, request: Said) -> int:
+        peer = self.by_address.get(request.to)
         return -1 if peer is None else peer.id
 
 

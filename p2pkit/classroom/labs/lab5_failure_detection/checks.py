@@ -209,9 +209,8 @@ def _check_unanswered(harness: Harness, ping: Said) -> list[Finding]:
     wanted = min(config.helpers, FAKE_PEERS - 1)
     request = wire.PingReq(ping.message.tag, ping.to)
     logged = (record.value for record in node.ctx.log)
-    is_indirect = any(
-        isinstance(message, wire.PingReq) for message in logged
-    )  # however early
+    # A PingReq counts here however early it was sent.
+    is_indirect = any(isinstance(message, wire.PingReq) for message in logged)
     is_exact = len(asked) == len(helpers - {ping.to}) == wanted and all(
         packet.message == request for packet in asked
     )

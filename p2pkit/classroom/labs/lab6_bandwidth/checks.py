@@ -246,10 +246,12 @@ def _check_prediction(
     )
 
 
-def _field_finding(name: str, found: list[Any], truth: list[dict[str, Any]]) -> Finding:
+def _field_finding(
+    name: str, parsed: list[Any], truth: list[dict[str, Any]]
+) -> Finding:
     right = [
         isinstance(headers, dict) and headers.get(name) == real[name]
-        for headers, real in zip(found, truth, strict=True)
+        for headers, real in zip(parsed, truth, strict=True)
     ]
     share = share_of(right)
     return Finding(
@@ -276,15 +278,15 @@ def _check_parsed(
     return ask(claim, good, f"{len(frames)} frames", wrong, hint)
 
 
-def _same_lengths(found: Any, truth: dict[str, Any]) -> bool:
+def _same_lengths(parsed: Any, truth: dict[str, Any]) -> bool:
     names = ("ethernet", "ip", "transport", "data")  # check 1.1 covers the addresses
-    return isinstance(found, dict) and all(found.get(n) == truth[n] for n in names)
+    return isinstance(parsed, dict) and all(parsed.get(n) == truth[n] for n in names)
 
 
 def _describe_mismatches(
-    frames: list[bytes], found: list[Any], truth: list[Any]
+    frames: list[bytes], parsed: list[Any], truth: list[Any]
 ) -> tuple[str, ...]:
-    rows = zip(frames, found, truth, strict=True)
+    rows = zip(frames, parsed, truth, strict=True)
     wrong = [(frame, a, b) for frame, a, b in rows if a != b]
     return tuple(
         line
@@ -414,8 +416,8 @@ def _check_decoded(subject: Subject, claim: str, data: list[bytes]) -> Finding:
     return ask(claim, right == len(data), f"{len(data)} values", wrong, hint)
 
 
-def _kind_finding(name: str, found: list[Any], truth: list[str]) -> Finding:
-    pairs = list(zip(found, truth, strict=True))
+def _kind_finding(name: str, kinds: list[Any], truth: list[str]) -> Finding:
+    pairs = list(zip(kinds, truth, strict=True))
     total = truth.count(name)
     right = sum(a == b == name for a, b in pairs)
     false = sum(a == name != b for a, b in pairs)

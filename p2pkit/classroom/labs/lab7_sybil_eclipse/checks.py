@@ -712,9 +712,8 @@ def _check_newcomers(subject: Subject, case: Case) -> Finding:
     pings = 0
     for start in range(0, len(new), 2):
         asked = []
-        for contact in new[
-            start : start + 2
-        ]:  # the second arrives while a ping is pending
+        # The second arrives while a ping is pending.
+        for contact in new[start : start + 2]:
             asked += _pings(node.hear(contact.address, Ping(1, contact.id)))
         pings += len(asked)
         _answer(node, old, asked)

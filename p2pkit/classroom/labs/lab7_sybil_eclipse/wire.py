@@ -150,8 +150,8 @@ def id_at(host: str) -> int:
 
     Examples
     --------
-    >>> one, other = id_at("127.1.9.20"), id_at("127.1.9.21")
-    >>> one >> 16 == other >> 16, one == other
+    >>> first, second = id_at("127.1.9.20"), id_at("127.1.9.21")
+    >>> first >> 16 == second >> 16, first == second
     (True, False)
     """
     net, machine = host.split(".")[2:]
@@ -280,29 +280,29 @@ class Walk:
             self.is_over = True
             self.on_end(self)
 
-    def _ask(self, one: Contact) -> None:
+    def _ask(self, contact: Contact) -> None:
         self.requests_left -= 1
-        self.asked[one.id] = self.in_flight[one.id] = one
+        self.asked[contact.id] = self.in_flight[contact.id] = contact
         self.node.ask(
-            one.address,
+            contact.address,
             Find,
             (self.key,),
-            lambda answer: self._on_answer(one, answer),
-            lambda: self._on_silence(one),
+            lambda answer: self._on_answer(contact, answer),
+            lambda: self._on_silence(contact),
         )
 
-    def _on_answer(self, one: Contact, answer: Found | Pong) -> None:
-        if not isinstance(answer, Found) or answer.me != one.id:
-            self._on_silence(one)  # a different node has that address
+    def _on_answer(self, contact: Contact, answer: Found | Pong) -> None:
+        if not isinstance(answer, Found) or answer.me != contact.id:
+            self._on_silence(contact)  # a different node has that address
             return
-        del self.in_flight[one.id]
-        self.responded[one.id] = one
+        del self.in_flight[contact.id]
+        self.responded[contact.id] = contact
         if answer.value and key_of(answer.value) == self.key:
             self.value = answer.value
         self._add(answer.peers)
         self._step()
 
-    def _on_silence(self, one: Contact) -> None:
-        del self.in_flight[one.id]
-        self.known.pop(one.id, None)
+    def _on_silence(self, contact: Contact) -> None:
+        del self.in_flight[contact.id]
+        self.known.pop(contact.id, None)
         self._step()
