@@ -78,13 +78,13 @@ class Connection:
         return has_share and len(self._queued) < MAX_QUEUED
 
     def send(
-        self, given: Input, on_answer: Callable[[Answer], None] | None = None
+        self, frame: Input, on_answer: Callable[[Answer], None] | None = None
     ) -> None:
         """Queue an input, and send it as soon as the window allows."""
         if self.is_open:
-            if isinstance(given.task, Deliver):
-                self._queued_from[given.task.sender] += 1
-            self._queued.append(_Pending(given, on_answer))
+            if isinstance(frame.task, Deliver):
+                self._queued_from[frame.task.sender] += 1
+            self._queued.append(_Pending(frame, on_answer))
             self._fill_window()
 
     def notify(self, text: str) -> None:

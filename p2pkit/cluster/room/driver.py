@@ -130,10 +130,10 @@ class GuestDriver:
 
     # Inputs.
 
-    def begin(self, given: frames.Input) -> None:
+    def begin(self, frame: frames.Input) -> None:
         """Take the clocks and the cause of the next input."""
-        self._input = given
-        self._node.cause = self._cause = given.cause
+        self._input = frame
+        self._node.cause = self._cause = frame.cause
 
     def deliver(self, sender: Address, data: bytes) -> None:
         """Pass a message to the node."""

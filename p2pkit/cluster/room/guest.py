@@ -156,8 +156,8 @@ class Guest(Closing):
         self._client.send(frames.Request(request, verb, shown))
         return call.future
 
-    def _on_input(self, given: frames.Input) -> None:
-        self._worker.put(given)
+    def _on_input(self, frame: frames.Input) -> None:
+        self._worker.put(frame)
 
     def _end(self, error: ClusterError, is_expected: bool = False) -> None:
         """Stop the node and the connection, and tell the student why."""

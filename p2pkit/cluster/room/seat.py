@@ -211,8 +211,8 @@ class Seat:
     def _forward(self, task: frames.Task) -> None:
         number = frames.CAUSE_STEP * next(self._numbers)
         self._remember(number, self._node.cause)
-        given = frames.Input(task, self.ctx.now(), self.ctx.monotonic(), number)
-        self._connection.send(given, partial(self._on_answer, given))
+        frame = frames.Input(task, self.ctx.now(), self.ctx.monotonic(), number)
+        self._connection.send(frame, partial(self._on_answer, frame))
 
     def _remember(self, number: int, cause: int) -> None:
         self._causes[number & ~VIA_TIMER] = cause
@@ -229,15 +229,15 @@ class Seat:
         self._details.update(report.details)
         self._look.update(report.look)
 
-    def _on_answer(self, given: frames.Input, answer: frames.Answer) -> None:
+    def _on_answer(self, frame: frames.Input, answer: frames.Answer) -> None:
         if self._node.state is NodeState.DEAD:
             return
         self._answer = answer
-        self._node.cause = self._cause_of(given.cause)
+        self._node.cause = self._cause_of(frame.cause)
         if isinstance(tap := self._node._driver.tap, CauseLog):
             tap.on_late_reaction(self._node)
-        if isinstance(given.task, frames.Fire):
-            self._timers.pop(given.task.timer, None)
+        if isinstance(frame.task, frames.Fire):
+            self._timers.pop(frame.task.timer, None)
         if answer.is_rejected:
             self._node.counters.reject("rejected by the guest")
         for effect in answer.effects:

@@ -224,7 +224,9 @@ class RoomServer:
         """Note a connection; make room at the cost of the host that has the most."""
         if len(self._unseated) >= MAX_UNSEATED:
             [(busiest, _)] = Counter(self._unseated.values()).most_common(1)
-            oldest = next(key for key, at in self._unseated.items() if at == busiest)
+            oldest = next(
+                key for key, source in self._unseated.items() if source == busiest
+            )
             del self._unseated[oldest]
             oldest.cancel()
         self._unseated[task] = host

@@ -90,9 +90,9 @@ class Worker:
         self._thread.daemon = True
         self._thread.start()
 
-    def put(self, given: frames.Input) -> None:
+    def put(self, frame: frames.Input) -> None:
         """Queue an input."""
-        self._inputs.put(given)
+        self._inputs.put(frame)
 
     def stop(self) -> str:
         """End the thread; return where her code was if it had to be interrupted."""
@@ -126,11 +126,11 @@ class Worker:
     def _step(self) -> None:
         reporter = self._reporter
         try:
-            given = self._inputs.get(timeout=reporter.wait_s() if reporter else None)
+            frame = self._inputs.get(timeout=reporter.wait_s() if reporter else None)
         except queue.Empty:
-            given = None
+            frame = None
         self._began_s = time.monotonic()
-        answer = None if given is None or self._is_stopped else self._handle(given)
+        answer = None if frame is None or self._is_stopped else self._handle(frame)
         if self._reporter and (report := self._reporter.take()):
             self._send(report)
         self._began_s = None
@@ -139,10 +139,10 @@ class Worker:
         while self._endings and not self._is_stopped:
             self._endings.pop(0)()
 
-    def _handle(self, given: frames.Input) -> frames.Answer:
-        match task := given.task:
+    def _handle(self, frame: frames.Input) -> frames.Answer:
+        match task := frame.task:
             case frames.Start():
-                self._start(given, task)
+                self._start(frame, task)
             case frames.Roster(nodes):
                 loaded = load_value(nodes, self._classes)
                 changes = convert(loaded, dict[int, tuple[str, Contact]])
@@ -158,15 +158,15 @@ class Worker:
                 self._halt()
                 _log.warning("the lecturer has crashed or restarted your node")
             case frames.Deliver() | frames.Fire() | frames.Call() | frames.Granted():
-                self._run(given)
+                self._run(frame)
         return self._driver.finish() if self._population else frames.Answer()
 
-    def _start(self, given: frames.Input, start: frames.Start) -> None:
+    def _start(self, frame: frames.Input, start: frames.Start) -> None:
         kind = self._protocol_class
         self.me = convert(load_value(start.me, self._classes), Contact)
         config = _config_of(kind, load_value(start.settings, self._classes))
         self._driver = GuestDriver(start, self.me, self._on_event)
-        self._driver.begin(given)
+        self._driver.begin(frame)
         driver: Any = self._driver
         population = Population(driver, kind, config, Plan(), copy=_copy)
         population.do_add([(self._name, self.me.address, None)])
@@ -177,26 +177,26 @@ class Worker:
         with suppress(InvalidStateError):  # she has had an earlier node
             self.seated.set_result(None)
 
-    def _run(self, given: frames.Input) -> None:
+    def _run(self, frame: frames.Input) -> None:
         """Pass a message, a timer or a call to the node."""
         driver = self._driver
-        driver.begin(given)
+        driver.begin(frame)
         if self._reporter is not None:
             self._reporter.on_reaction()
-        match given.task:
+        match frame.task:
             case frames.Deliver(sender, data):
                 driver.deliver(sender, data)
             case frames.Fire(timer):
                 driver.fire(timer)
             case frames.Call(number, verb, arguments):
                 args, kwargs = load_value(arguments, self._classes)
-                operation = self._call_for_room(verb, args, kwargs, given.cause)
+                operation = self._call_for_room(verb, args, kwargs, frame.cause)
                 operation.then(partial(self._on_end, number, dump_exactly))
                 if verb == "bootstrap":
                     operation.then(self._on_joined)
             case frames.Granted(number, request):
                 call = self.own_calls[request]
-                operation = self._call(*call[:4], given.cause)
+                operation = self._call(*call[:4], frame.cause)
                 operation.then(partial(self._on_end, number, dump_or_describe))
                 operation.then(partial(self._on_own_end, request))
 
