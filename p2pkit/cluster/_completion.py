@@ -25,10 +25,10 @@ def offer_methods() -> None:
 def _match(token: str) -> list[str]:
     """Return the completions of the word at the cursor, without evaluating code."""
     shell = ipython_shell()
-    found = _NODE_ATTRIBUTE.search(shell.Completer.text_until_cursor)
-    if found is None:
+    match = _NODE_ATTRIBUTE.search(shell.Completer.text_until_cursor)
+    if match is None:
         return []
-    variable, index, prefix = found.groups()
+    variable, index, prefix = match.groups()
     run = getattr(shell.user_ns.get(variable), "__dict__", {}).get("_run")
     if not isinstance(run, ClusterRun):
         return []

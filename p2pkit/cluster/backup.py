@@ -71,7 +71,7 @@ def write_backup(
     date_s: float = 0.0,
 ) -> None:
     """Write the nodes' saved states to a folder, leaving unrelated files alone."""
-    if not any(one.data for one in disks):
+    if not any(disk.data for disk in disks):
         reason = (
             "there is nothing to back up: choose nodes that are alive, of a protocol "
             "that has save and restore"
@@ -108,7 +108,7 @@ def _replace(path: Path, data: bytes) -> None:
 def read_backup(folder: Path, protocol: type) -> list[SavedState]:
     """Return the saved node states in a backup, each checked against its hash."""
     manifest = _manifest(folder / MANIFEST)
-    if manifest.protocol not in (one.__name__ for one in protocol.__mro__):
+    if manifest.protocol not in (base.__name__ for base in protocol.__mro__):
         reason = (
             f"{folder} holds data of {manifest.protocol}, not of {protocol.__name__}: "
             "restore it into nodes of that protocol"
@@ -235,13 +235,13 @@ def replay(
     reads: list[tuple[int, str, tuple[Any, ...]]] = []
     while batch := list(islice(todo, BATCH_SIZE)):
         calls: list[tuple[int, RestoreCall]] = []
-        for one in batch:
-            if isinstance(one, str):
-                lost.append(one)
+        for rewrite in batch:
+            if isinstance(rewrite, str):
+                lost.append(rewrite)
             else:
-                at = nodes if one.at_all else [next(turns)]
-                calls += ((node, one) for node in at)
-        writes = [(node, one.verb, one.args) for node, one in calls]
+                targets = nodes if rewrite.at_all else [next(turns)]
+                calls += ((node, rewrite) for node in targets)
+        writes = [(node, call.verb, call.args) for node, call in calls]
         results = call_many(writes, return_errors=True)
         for (node, call), result in zip(calls, results, strict=True):
             if isinstance(result, Exception):

@@ -54,12 +54,14 @@ class ClusterTracker:
             return
         # Where a front end sends no cell ids, the same text counts as the same cell.
         cell = result.info.cell_id or result.info.raw_cell
-        self._replaced |= {one for one, its in self._cells.items() if its == cell}
+        self._replaced |= {
+            cluster for cluster, origin in self._cells.items() if origin == cell
+        }
         self._cells.update(dict.fromkeys(self.new, cell))
         self.new.clear()
-        for one in self._find_unreachable(self._replaced):
-            self.forget(one)
-            one.close()
+        for cluster in self._find_unreachable(self._replaced):
+            self.forget(cluster)
+            cluster.close()
 
     def forget(self, cluster: Closable) -> None:
         """Stop tracking a cluster."""
@@ -76,14 +78,18 @@ class ClusterTracker:
         # every thread that has written, and a cluster many objects.
         ends = [shell, getattr(shell, "kernel", None), shell.user_ns, *self._cells]
         ends += sys.stdout, sys.stderr
-        seen = {id(one) for one in (*ends, shell.user_ns.get("_oh"))}
+        seen = {id(end) for end in (*ends, shell.user_ns.get("_oh"))}
         todo = deque(self._roots())
         while todo and left:
-            one = todo.popleft()
-            left.pop(id(one), None)
-            if id(one) not in seen:
-                seen.add(id(one))
-                todo += (x for x in _referents(one) if type(x) not in _SCALAR_TYPES)
+            obj = todo.popleft()
+            left.pop(id(obj), None)
+            if id(obj) not in seen:
+                seen.add(id(obj))
+                todo += (
+                    referent
+                    for referent in _referents(obj)
+                    if type(referent) not in _SCALAR_TYPES
+                )
                 if len(seen) > MAX_OBJECTS:
                     return []
         return list(left.values())

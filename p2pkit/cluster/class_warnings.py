@@ -71,20 +71,24 @@ def _lines_with_sleep(code: CodeType, scope: dict[str, Any]) -> Iterator[int]:
 
 @lru_cache(maxsize=64)
 def _unreturned_replies(kind: type) -> list[str]:
-    found = []
+    mistakes = []
     for function in own_functions(kind):
         steps = list(dis.get_instructions(function))
-        for at, (call, following) in enumerate(pairwise(steps)):
+        for index, (call, following) in enumerate(pairwise(steps)):
             if not call.opname.startswith("CALL") or following.opname != "POP_TOP":
                 continue
             # The instructions of the callee begin where those of the call do.
-            callee = [x for x in steps[:at] if start_of(x) == start_of(call)]
-            names = [x.argval for x in callee if x.opname.startswith("LOAD_")]
-            made = function.__globals__.get(str(names[0])) if len(names) == 1 else None
-            if isinstance(made, type) and issubclass(made, Reply):
+            callee = [
+                step for step in steps[:index] if start_of(step) == start_of(call)
+            ]
+            names = [step.argval for step in callee if step.opname.startswith("LOAD_")]
+            called = (
+                function.__globals__.get(str(names[0])) if len(names) == 1 else None
+            )
+            if isinstance(called, type) and issubclass(called, Reply):
                 line = call.positions and call.positions.lineno
-                found.append(
-                    f"{function.__qualname__} creates {made.__name__}(...) in line "
+                mistakes.append(
+                    f"{function.__qualname__} creates {called.__name__}(...) in line "
                     f"{line}, but does not return it: put return before it"
                 )
-    return found
+    return mistakes

@@ -434,13 +434,13 @@ class Cluster:
     def __getitem__(self, index: slice) -> list[Node]: ...
     def __getitem__(self, index: int | str | slice) -> Node | list[Node]:
         if isinstance(index, slice):
-            return [Node(self, one.index) for one in self.run.records[index]]
+            return [Node(self, record.index) for record in self.run.records[index]]
         return Node(self, self.run.record_of(index).index)
 
     @property
     def alive(self) -> list[Node]:
         """The nodes that are alive, in order."""
-        return [one for one in self if one._record.state == "alive"]
+        return [node for node in self if node._record.state == "alive"]
 
     @property
     def addresses(self) -> list[Address]:
@@ -552,8 +552,8 @@ class Cluster:
         batch = _MeasuredBatch if run.watching.operations.is_measuring else CallBatch
         done = batch(start, calls).run(run.carrier, in_flight, limit_s)
         if return_errors:
-            return [one.exception() or one.result() for one in done]
-        return [one.result() for one in done]
+            return [future.exception() or future.result() for future in done]
+        return [future.result() for future in done]
 
     def now(self) -> float:
         """Return the seconds since the run began."""
@@ -742,7 +742,7 @@ class Cluster:
     @record_calls
     def cut_link(self, a: int | str, b: int | str) -> InstalledRules:
         """Drop everything between two nodes, both ways, until `heal`."""
-        groups = [[self.run.record_of(one).index] for one in (a, b)]
+        groups = [[self.run.record_of(node).index] for node in (a, b)]
         return installed_rules.partition(self.run, groups)
 
     @record_calls
@@ -751,7 +751,7 @@ class Cluster:
 
         A network model's latency is added to it.
         """
-        ends = (self.run.record_of(one).address for one in (a, b))
+        ends = (self.run.record_of(node).address for node in (a, b))
         rule = Impairment("latency", duration("latency_s", latency_s), *ends)
         return InstalledRules(self.run, [rule])
 
@@ -773,7 +773,7 @@ class Cluster:
         ClusterError
             On real sockets, or if there is no such message.
         """
-        names = (self.run.record_of(one).name for one in (source, target))
+        names = (self.run.record_of(node).name for node in (source, target))
         in_flight.drop(self.run, next(names), next(names), require_int("skip", skip))
 
     @record_calls
@@ -937,9 +937,9 @@ class Cluster:
         recovery = recovery_of(self.protocol_class)
         run = self.run
         if recovery is not None and not in_place:
-            alive = [s.index for s in run.records if s.state == "alive"]
+            alive = [record.index for record in run.records if record.state == "alive"]
             try:
-                replay(recovery([one.data for one in disks]), alive, self.call_many)
+                replay(recovery([disk.data for disk in disks]), alive, self.call_many)
             except msgspec.DecodeError as error:
                 reason = f"a disk in {folder} is damaged ({error}): use another backup"
                 raise ClusterError(reason) from error
@@ -1075,23 +1075,23 @@ class Cluster:
             If no feed or message window is open; counting starts with one.
         """
         run = self.run
-        one = run.record_of(a)
-        two = run.record_of(b)
+        first = run.record_of(a)
+        second = run.record_of(b)
         if not run.watching.is_active:
             reason = (
                 "traffic between nodes is not being counted: open a feed with "
                 "cluster.frames() first, and keep it open"
             )
             raise ClusterError(reason)
-        found: dict[str, Tally] = {}
-        for node, other in {(one, two), (two, one)}:
+        tallies: dict[str, Tally] = {}
+        for node, other in {(first, second), (second, first)}:
             sent = run.hosts.request_node(node, "traffic", node.name)
             for to, kind, messages, payload_bytes in sent or ():
                 if run.frame_builder.names.of_address(to) == other.name:
-                    tally = found.setdefault(kind, Tally())
+                    tally = tallies.setdefault(kind, Tally())
                     tally.messages += messages
                     tally.payload_bytes += payload_bytes
-        return dict(sorted(found.items()))
+        return dict(sorted(tallies.items()))
 
     def recent(self, index: int) -> list[Sighting]:
         """Return a node's most recent sampled messages, oldest first.
@@ -1345,12 +1345,12 @@ class Cluster:
     @property
     def attackers(self) -> list[Node]:
         """The nodes added with `add_attackers`, in order."""
-        return [one for one in self if one.is_attacker]
+        return [node for node in self if node.is_attacker]
 
     @property
     def honest(self) -> list[Node]:
         """The nodes that are not attackers, in order."""
-        return [one for one in self if not one.is_attacker]
+        return [node for node in self if not node.is_attacker]
 
     @property
     def targets(self) -> Targets:
@@ -1451,7 +1451,7 @@ class Cluster:
             raise ClusterError(reason)
         folder = os.fspath(cwd) if cwd is not None else os.getcwd()
         run = self.run
-        command = [os.fspath(one) for one in argv]
+        command = [os.fspath(argument) for argument in argv]
         with run.carrier.lock:
             program = run.carrier.spawn(command, env, folder)
             if not exempt:
@@ -1525,7 +1525,7 @@ def _require_distinct_ids(nodes: Iterable[Node]) -> None:
 
 
 def _warn_of_hidden_methods(protocol_class: type[Any]) -> None:
-    hidden = [one for one in vars(Node) if is_public_method(protocol_class, one)]
+    hidden = [name for name in vars(Node) if is_public_method(protocol_class, name)]
     if hidden:
         reason = (
             f"the method {hidden[0]} of {protocol_class.__name__} is "

@@ -76,7 +76,7 @@ def bare_settings(protocol: Any, given: Mapping[str, Any]) -> dict[str, Any]:
 def _strip(
     prefix: str, names: Sequence[str], fields: Sequence[str], given: Mapping[str, Any]
 ) -> dict[str, Any]:
-    found = {}
+    stripped = {}
     for key, value in given.items():
         name = key.removeprefix(prefix)
         # A setting may itself begin with the prefix, as ``cluster_port`` would.
@@ -87,8 +87,8 @@ def _strip(
                 f"protocol_{name}= for a setting that is named like an option"
             )
             raise ClusterError(reason)
-        found[name] = value
-    return found
+        stripped[name] = value
+    return stripped
 
 
 def _owner(init: Any) -> str:

@@ -93,12 +93,12 @@ def _make_run(
 
 
 def has_seeded_addresses(task: HostConfig) -> bool:
-    """Return whether only other addresses can give a DHT other ids."""
+    """Return whether a DHT's ids depend on addresses only, not on random numbers."""
     kind = task.protocol_class
     if hook_of(kind) is None:  # its tables are not a function of the ids
         return False
     address = "127.1.0.1", PORT
-    ids = {kind.choose_id(Random(one), address, task.config) for one in range(4)}
+    ids = {kind.choose_id(Random(seed), address, task.config) for seed in range(4)}
     return len(ids) == 1
 
 

@@ -348,12 +348,14 @@ REQUIRED_ATTRIBUTES = (
 
 def require_rules(rules: Iterable[Rule] | Rule) -> tuple[Rule, ...]:
     """Return the rules as a tuple; raise `ClusterError` if one is not a rule."""
-    found: tuple[Any, ...] = tuple(rules) if isinstance(rules, Iterable) else (rules,)
-    for one in found:
-        if isinstance(one, type) or not hasattr(one, "judge"):
-            reason = f"{brief(one)} is not a fault rule: give one such as Loss(0.1)"
+    candidates: tuple[Any, ...] = (
+        tuple(rules) if isinstance(rules, Iterable) else (rules,)
+    )
+    for rule in candidates:
+        if isinstance(rule, type) or not hasattr(rule, "judge"):
+            reason = f"{brief(rule)} is not a fault rule: give one such as Loss(0.1)"
             raise ClusterError(reason)
-    return found
+    return candidates
 
 
 def require_link(link: Any) -> None:
@@ -416,7 +418,7 @@ def _addresses(bootstrap: Any) -> tuple[Address, ...]:
         case (str(host), int(port)):
             return (parse_address(format_address((host, port))),)
         case Iterable():
-            return tuple(address for one in bootstrap for address in _addresses(one))
+            return tuple(address for peer in bootstrap for address in _addresses(peer))
     reason = f"bootstrap is a list of addresses HOST:PORT, not {brief(bootstrap)}"
     raise ClusterError(reason)
 
@@ -618,10 +620,10 @@ def _numbered_names(numbers: Sequence[int]) -> tuple[str, ...]:
 
 def _build_overlay(labels: Sequence[Any], pairs: Iterable[tuple[Any, Any]]) -> Overlay:
     """Name and order the nodes: numbers ascending, names in order of appearance."""
-    numbers = [one for one in map(_label_as_int, labels) if one is not None]
+    numbers = [number for number in map(_label_as_int, labels) if number is not None]
     if len(set(numbers)) == len(labels):
         labels = [label for _, label in sorted(zip(numbers, labels, strict=True))]
-    elif all(isinstance(one, str) for one in labels):
+    elif all(isinstance(label, str) for label in labels):
         numbers = []
     else:
         numbers = list(range(len(labels)))
@@ -632,7 +634,7 @@ def _build_overlay(labels: Sequence[Any], pairs: Iterable[tuple[Any, Any]]) -> O
         if a != b:
             linked[place[a]].add(place[b])
             linked[place[b]].add(place[a])
-    return Overlay(names, tuple(tuple(sorted(one)) for one in linked))
+    return Overlay(names, tuple(tuple(sorted(neighbors)) for neighbors in linked))
 
 
 # Run folders: settings, seed, versions and trace, so that a run can be repeated.
@@ -721,13 +723,13 @@ def _wrap_write_errors(folder: Path) -> Iterator[None]:
 
 
 def _versions() -> dict[str, str]:
-    found = {"python": platform.python_version(), "system": sys.platform, **origin()}
+    versions = {"python": platform.python_version(), "system": sys.platform, **origin()}
     for name in PACKAGES:
         try:
-            found[name] = version(name)
+            versions[name] = version(name)
         except PackageNotFoundError:
-            found[name] = "not installed"
-    return found
+            versions[name] = "not installed"
+    return versions
 
 
 class NullProgressBar:

@@ -110,39 +110,41 @@ def _total_text(cost: Cost) -> str:
 
 def node_traffic(packets: Any, ax: Axes | None = None) -> Axes:
     """Draw what each node sent and received, in kB on the wire."""
-    found = node_bytes(packets)
+    traffic = node_bytes(packets)
     ax = axes_or_new(ax)
     for side, (offset, style) in enumerate(zip((-0.2, 0.2), _BAR_STYLES, strict=True)):
-        heights = [one[side] / 1000 for one in found.values()]
-        ax.bar(np.arange(len(found)) + offset, heights, width=0.38, **style)
-    _set_node_ticks(ax.set_xticks, list(found), rotation=90)
+        heights = [
+            sent_and_received[side] / 1000 for sent_and_received in traffic.values()
+        ]
+        ax.bar(np.arange(len(traffic)) + offset, heights, width=0.38, **style)
+    _set_node_ticks(ax.set_xticks, list(traffic), rotation=90)
     ax.set_ylabel("kB on the wire")
-    ax.set_title(f"Upload and download by node (n = {len(found):,})")
+    ax.set_title(f"Upload and download by node (n = {len(traffic):,})")
     legend_beside(ax)
     return ax
 
 
 def sizes(packets: Any, ax: Axes | None = None) -> Axes:
     """Plot a histogram of packet sizes."""
-    found = packet_sizes(packets)
+    counts = packet_sizes(packets)
     ax = axes_or_new(ax)
-    whole = sum(found.values())
-    ax.hist(list(found), bins=40, weights=list(found.values()), color=SENT_COLOR)
+    whole = sum(counts.values())
+    ax.hist(list(counts), bins=40, weights=list(counts.values()), color=SENT_COLOR)
     ax.set(xlabel="bytes of a packet on the wire", ylabel="packets")
-    mean = sum(size * count for size, count in found.items()) / max(whole, 1)
+    mean = sum(size * count for size, count in counts.items()) / max(whole, 1)
     ax.set_title(f"Sizes of packets (n = {whole:,}, mean {mean:.0f} bytes)")
     return ax
 
 
 def talkers(packets: Any, most: int = 10, ax: Axes | None = None) -> Axes:
     """Draw the `most` pairs that exchanged the most bytes, largest on top."""
-    found = top_talkers(packets, most)
+    busiest = top_talkers(packets, most)
     ax = axes_or_new(ax)
-    rows = range(len(found))
-    ax.barh(rows, [size / 1000 for *_, size in found], color=SENT_COLOR, height=0.7)
-    pairs = [escape_mathtext(f"{first} and {second}") for first, second, *_ in found]
+    rows = range(len(busiest))
+    ax.barh(rows, [size / 1000 for *_, size in busiest], color=SENT_COLOR, height=0.7)
+    pairs = [escape_mathtext(f"{first} and {second}") for first, second, *_ in busiest]
     ax.set_yticks(list(rows), pairs)
-    for row, (_, _, count, size) in zip(rows, found, strict=True):
+    for row, (_, _, count, size) in zip(rows, busiest, strict=True):
         ax.annotate(f" {count:,}", (size / 1000, row), va="center", fontsize=8)
     ax.margins(x=0.12)  # leave space for the counts
     ax.invert_yaxis()
@@ -153,13 +155,13 @@ def talkers(packets: Any, most: int = 10, ax: Axes | None = None) -> Axes:
 
 def matrix(packets: Any, ax: Axes | None = None) -> Axes:
     """Draw the traffic matrix: a row per sender and a column per receiver."""
-    found = who_to_whom(packets)
+    traffic = who_to_whom(packets)
     ax = axes_or_new(ax)
-    ax.set_title(f"Who talks to whom (n = {len(found):,})")
-    if not len(found):
+    ax.set_title(f"Who talks to whom (n = {len(traffic):,})")
+    if not len(traffic):
         return ax
-    image = ax.imshow(found.to_numpy() / 1000, cmap="Blues", aspect="equal")
-    names = [str(name) for name in found.index]
+    image = ax.imshow(traffic.to_numpy() / 1000, cmap="Blues", aspect="equal")
+    names = [str(name) for name in traffic.index]
     _set_node_ticks(ax.set_xticks, names, rotation=90)
     _set_node_ticks(ax.set_yticks, names)
     ax.figure.colorbar(image, ax=ax, label="kB on the wire")
@@ -203,8 +205,8 @@ def table_of(packets: Any) -> pd.DataFrame:
             "gave, or the table of it"
         )
         raise LocalProtocolError(reason)
-    found: pd.DataFrame = table
-    return found
+    packet_table: pd.DataFrame = table
+    return packet_table
 
 
 def byte_rates(packets: Any, step_s: float | None = None) -> Rates:
@@ -260,13 +262,15 @@ def top_talkers(packets: Any, most: int = 10) -> list[tuple[str, str, int, int]]
     table = table_of(packets)
     groups = table.groupby(["source", "destination"], observed=True).wire_bytes
     sums = groups.agg(["size", "sum"]).reset_index()
-    found: dict[tuple[str, str], list[int]] = {}
+    totals: dict[tuple[str, str], list[int]] = {}
     for source, to, count, size in sums.itertuples(index=False):
         first, second = sorted((str(source), str(to)), key=natural_key)
-        pair = found.setdefault((first, second), [0, 0])
+        pair = totals.setdefault((first, second), [0, 0])
         pair[0] += int(count)
         pair[1] += int(size)
-    ordered = sorted(found.items(), key=lambda one: (-one[1][1], one[0]))
+    ordered = sorted(
+        totals.items(), key=lambda pair_total: (-pair_total[1][1], pair_total[0])
+    )
     return [(*pair, count, size) for pair, (count, size) in ordered[:most]]
 
 
@@ -283,8 +287,8 @@ def who_to_whom(packets: Any) -> pd.DataFrame:
         observed=True,
         fill_value=0,
     )
-    found: pd.DataFrame = sums.reindex(index=names, columns=names, fill_value=0)
-    return found.astype("int64")
+    traffic: pd.DataFrame = sums.reindex(index=names, columns=names, fill_value=0)
+    return traffic.astype("int64")
 
 
 def overheads(ledgers: Mapping[str, Ledger | Cost]) -> dict[str, dict[str, float]]:
@@ -297,13 +301,13 @@ def overheads(ledgers: Mapping[str, Ledger | Cost]) -> dict[str, dict[str, float
     if len({isinstance(ledger, Cost) for ledger in ledgers.values()}) > 1:
         reason = "costs and ledgers have different units: give cost.packets.ledger()"
         raise LocalProtocolError(reason)
-    found: dict[str, dict[str, float]] = {}
+    by_capture: dict[str, dict[str, float]] = {}
     for name, ledger in ledgers.items():
         if isinstance(ledger, Cost):
-            found[name] = dict(ledger.parts)
+            by_capture[name] = dict(ledger.parts)
             continue
         useful = ledger.said_bytes or 1
         payload = useful + ledger.group_bytes("before the wire")
         parts = {group: ledger.group_bytes(group) / useful for group in LAYERS}
-        found[name] = {**parts, "said": payload / useful}
-    return found
+        by_capture[name] = {**parts, "said": payload / useful}
+    return by_capture

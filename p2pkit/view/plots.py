@@ -73,8 +73,10 @@ def bytes_by_message(counters: Counters, ax: Axes | None = None) -> Axes:
 
     `counters` are one node's, or ``cluster.snapshot().totals()``.
     """
-    up = Counter({name: one.payload_bytes for name, one in counters.sent.items()})
-    down = Counter({name: one.payload_bytes for name, one in counters.received.items()})
+    up = Counter({name: tally.payload_bytes for name, tally in counters.sent.items()})
+    down = Counter(
+        {name: tally.payload_bytes for name, tally in counters.received.items()}
+    )
     names = sorted({*up, *down}, key=lambda name: (up[name], name))
     ax = axes_or_new(ax)
     rows = range(len(names))
@@ -175,20 +177,22 @@ def degrees(overlay: Any, log: bool = False, ax: Axes | None = None) -> Axes:
     `overlay` is a cluster, snapshot, scene or graph; links are treated as undirected.
     With `log` both axes are logarithmic, so a power law is a straight line.
     """
-    found = series.degrees(overlay)
+    distribution = series.degrees(overlay)
     ax = axes_or_new(ax)
     if log:
-        points = [(degree, count) for degree, count in found.items() if degree]
+        points = [(degree, count) for degree, count in distribution.items() if degree]
         ax.loglog(*zip(*points, strict=True), "o", color=SENT_COLOR)
     else:
-        ax.bar(list(found), list(found.values()), color=SENT_COLOR, width=0.8)
+        ax.bar(
+            list(distribution), list(distribution.values()), color=SENT_COLOR, width=0.8
+        )
         ticker = load_module("matplotlib.ticker", "view")
         for axis in (ax.xaxis, ax.yaxis):
             axis.set_major_locator(ticker.MaxNLocator(integer=True))
     scale = " (logarithmic)" if log else ""
     ax.set(xlabel=f"neighbors{scale}", ylabel=f"nodes{scale}")
-    count = sum(found.values())
-    mean = sum(degree * nodes for degree, nodes in found.items()) / max(count, 1)
+    count = sum(distribution.values())
+    mean = sum(degree * nodes for degree, nodes in distribution.items()) / max(count, 1)
     ax.set_title(f"Degrees (n = {count:,}, mean {mean:.3g})")
     return ax
 

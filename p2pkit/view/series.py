@@ -64,7 +64,9 @@ def rates(source: Any, what: str = "messages", step_s: float | None = None) -> R
         )
         raise LocalProtocolError(reason)
     if flights and isinstance(flights[0], tuple):
-        return _sample_rates([(at_s, _totals(one, what)) for at_s, one in flights])
+        return _sample_rates(
+            [(at_s, _totals(counters, what)) for at_s, counters in flights]
+        )
     return _message_rates(flights, what, step_s)
 
 
@@ -73,7 +75,7 @@ def _message_rates(
 ) -> Rates:
     if not flights:
         return Rates([], {})
-    times = [one.at_s for one in flights]
+    times = [flight.at_s for flight in flights]
     first_s = min(times)
     wide_s = (max(times) - min(times)) or 1e-3
     step_s = step_s or wide_s / DEFAULT_BINS
@@ -166,7 +168,9 @@ def loads(overlay: Any, by: str = "load") -> dict[str, float]:
         ``load``, ``traffic``, ``degree`` or ``in-degree``.
     """
     values, _ = measure_nodes(overlay_of(overlay), by)
-    return dict(sorted(values.items(), key=lambda one: (-one[1], one[0])))
+    return dict(
+        sorted(values.items(), key=lambda node_load: (-node_load[1], node_load[0]))
+    )
 
 
 def said_of(by: str) -> str:

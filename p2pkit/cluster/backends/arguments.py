@@ -93,9 +93,10 @@ class Method:
         signature = _inspect.signature(function)
         self.name = getattr(function, "__name__", "the method")
         self.parameters = [
-            one.replace(annotation=type_hint(function, one.annotation))
-            for index, one in enumerate(signature.parameters.values())
-            if index >= has_self or one.kind is one.VAR_POSITIONAL  # a decorator's
+            parameter.replace(annotation=type_hint(function, parameter.annotation))
+            for index, parameter in enumerate(signature.parameters.values())
+            if index >= has_self
+            or parameter.kind is parameter.VAR_POSITIONAL  # *args of a decorator
         ]
         self._signature = signature.replace(parameters=self.parameters)
         is_plain = all(
@@ -142,7 +143,7 @@ class Method:
         try:
             bound = self._signature.bind(*args, **kwargs)
         except TypeError as error:
-            names = ", ".join(one.name for one in self.parameters)
+            names = ", ".join(parameter.name for parameter in self.parameters)
             reason = f"{self.name}({names}): {error}"
             raise diagnosed(TypeError(reason)) from None
         mismatches = []
@@ -173,8 +174,11 @@ class Method:
             return args
         bound = self._signature.bind(*args, **kwargs)
         count = len(bound.args)
-        for index, one in enumerate(self._signature.parameters.values()):
-            if one.kind is one.POSITIONAL_OR_KEYWORD and one.name in kwargs:
+        for index, parameter in enumerate(self._signature.parameters.values()):
+            if (
+                parameter.kind is parameter.POSITIONAL_OR_KEYWORD
+                and parameter.name in kwargs
+            ):
                 count = index + 1
         bound.apply_defaults()
         return bound.args[:count]
@@ -216,20 +220,23 @@ class _Converter(NamedTuple):
         """Return `value` as the type `hint`, or raise `_WrongValue`."""
         if hint is Any:
             return value
-        found = []
+        conversions = []
         choices = alternatives(hint)
         for choice in choices:
             try:
-                found.append(self._convert_to(choice, value))
+                conversions.append(self._convert_to(choice, value))
             except _WrongValue:
                 if len(choices) == 1:
                     raise
             except (TypeError, ValueError, OverflowError, LocalProtocolError):
                 continue
-        if not found:
+        if not conversions:
             raise _WrongValue(hint, value)
         # An alternative that needs no conversion wins, as `str` does in `bytes | str`.
-        return next((one for one in found if type(one) is type(value)), found[0])
+        return next(
+            (converted for converted in conversions if type(converted) is type(value)),
+            conversions[0],
+        )
 
     def _convert_to(self, hint: Any, value: Any) -> Any:
         kind = get_origin(hint) or hint
@@ -282,10 +289,10 @@ class _Converter(NamedTuple):
                 raise TypeError
             return value
         if isinstance(value, Contact):
-            found = Contact(_scalar(Id, value.id), self._peer(Address, value.address))
-            if not 0 <= found.id < 2**160:
+            contact = Contact(_scalar(Id, value.id), self._peer(Address, value.address))
+            if not 0 <= contact.id < 2**160:
                 raise ValueError
-            return found if hint is Contact else found.address
+            return contact if hint is Contact else contact.address
         if self.is_strict and isinstance(value, tuple | list):
             host, port = value
             value = format_address((_scalar(str, host), _scalar(int, port)))

@@ -106,11 +106,11 @@ def _obstacle(given: dict[str, Any]) -> str:
 def fill_tables(protocol_class: type[Any], nodes: Sequence[Node]) -> None:
     """Call a class's hook with its nodes in order of id."""
     ordered = sorted(nodes, key=lambda node: node.me.id)
-    for one, other in pairwise(ordered):
-        if one.me.id == other.me.id:
+    for first, second in pairwise(ordered):
+        if first.me.id == second.me.id:
             reason = (
-                f"cannot start converged: {one.name} and {other.name} have the same id "
-                f"{one.me.id:#x}. Use longer ids, fewer nodes or another seed"
+                f"cannot start converged: {first.name} and {second.name} have the "
+                f"same id {first.me.id:#x}. Use longer ids, fewer nodes or another seed"
             )
             raise ClusterError(reason)
     hook = hook_of(protocol_class)

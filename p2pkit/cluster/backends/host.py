@@ -334,8 +334,8 @@ class Host:
             self._send_update(self._budget.budget_s(telemetry.sent))
 
     def _send_update(self, budget_s: float | None) -> None:
-        if found := self._population and self._population.collect_update(budget_s):
-            self._send(wire.pack_reply("news", 0, snapshots.encode(found)))
+        if update := self._population and self._population.collect_update(budget_s):
+            self._send(wire.pack_reply("news", 0, snapshots.encode(update)))
 
     def _read_connection_events(self) -> None:
         while has_message(self._monitor):

@@ -172,7 +172,7 @@ class Population:
         if has_callback and call.__module__.startswith("p2pkit.protocols."):
             shield = partial(_shield, self.nodes[name])
             args = tuple(map(shield, args))
-            kwargs = {key: shield(one) for key, one in kwargs.items()}
+            kwargs = {key: shield(argument) for key, argument in kwargs.items()}
         value = self._call_guarded(name, call, args, kwargs, mismatches)
         if hasattr(value, "__next__"):  # a generator's code runs only now
             value = self._call_guarded(name, tuple, (value,), None, mismatches)
@@ -222,9 +222,9 @@ class Population:
         """Return a node's state tables, plus the table of its simulated NAT."""
         from p2pkit.cluster.telemetry.tables import nat_tables, read_tables
 
-        found: list[Any] = self.do_apply(name, read_tables, ())
+        tables: list[Any] = self.do_apply(name, read_tables, ())
         address = self.nodes[name].me.address
-        return found + nat_tables(self.plan.internet, address, self.driver.now())
+        return tables + nat_tables(self.plan.internet, address, self.driver.now())
 
     def do_kill(self, name: str) -> bytes | None:
         """Kill a node; return its persistent state."""
@@ -563,16 +563,16 @@ class Population:
     def do_forge(self, letters: list[tuple[Address, Address, bytes]]) -> None:
         """Inject datagrams into local nodes, as if their sources had sent them."""
         nodes: Iterable[Any] = self.nodes.values()
-        at = {node.me.address: node for node in nodes if node.state != "dead"}
+        by_address = {node.me.address: node for node in nodes if node.state != "dead"}
         tap = getattr(self.driver, "wire_tap", None)
         for sender, to, data in letters:
             if tap is not None:  # a capture shows it as it would a spoofed packet
                 tap.sending(sender, lambda sent, _: len(sent))(data, to)
-            at[to].arrive(data, sender)
+            by_address[to].arrive(data, sender)
 
     def _bootstrap(self, name: str, via: list[Address]) -> Operation[Any]:
         if (confined := self.driver.confined) is not None:
-            via = [confined.require(one) for one in via]
+            via = [confined.require(address) for address in via]
         protocol = self._protocol(name)
         return _as_operation("bootstrap", _started(protocol, protocol.bootstrap(via)))
 

@@ -58,7 +58,7 @@ class SocketPopulation(Population):
         network = self.driver
         network.outside = network.gate.outside = True  # the network has no route out
         network.namespaces = {
-            at: partial(in_namespace, one) for at, one in namespaces.items()
+            ip: partial(in_namespace, path) for ip, path in namespaces.items()
         }
 
     def do_count(self, captures: int = 0) -> HostCounts:

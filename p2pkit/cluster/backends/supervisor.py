@@ -147,18 +147,18 @@ class Supervisor(keeper.CommandLoop):
         try:
             signal.set_wakeup_fd(-1)
             signal.signal(signal.SIGCHLD, signal.SIG_DFL)
-            for one in (self.channel, self.wake_send, self.wake_recv, *others):
-                one.close()
+            for sock in (self.channel, self.wake_send, self.wake_recv, *others):
+                sock.close()
             target()
             status = 0
-        except BaseException:  # noqa: BLE001  # the log is all that is left of it
+        except BaseException:  # noqa: BLE001  # only the log can report the error
             sys.excepthook(*sys.exc_info())
         finally:
             sys.stderr.flush()
             os._exit(status)
 
     def _signal(self, host: int, number: int) -> None:
-        for pid in [one for one, (owner, _) in self.pids.items() if owner == host]:
+        for pid in [child for child, (owner, _) in self.pids.items() if owner == host]:
             os.kill(pid, number)
             if number == signal.SIGSTOP:
                 # Wait until it has stopped.

@@ -117,7 +117,7 @@ class VirtualCarrier:
     def messages_sent(self) -> int:
         """Return how many messages the present nodes have sent."""
         tallies = (node.counters.sent for node in self.simulation.nodes.values())
-        return sum(one.messages for some in tallies for one in some.values())
+        return sum(tally.messages for by_type in tallies for tally in by_type.values())
 
     def _mark_changed(self) -> None:
         self.changes += 1

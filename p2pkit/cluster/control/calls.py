@@ -43,7 +43,7 @@ def method_of(protocol_class: type[Any], verb: str) -> Method:
     has_self = not isinstance(declared, (staticmethod, classmethod))
     method = Method(getattr(protocol_class, verb), has_self)
     verbs = public_methods(protocol_class)
-    method.keep_text_like(getattr(protocol_class, one) for one in verbs)
+    method.keep_text_like(getattr(protocol_class, name) for name in verbs)
     return method
 
 

@@ -130,13 +130,13 @@ class _Overlay:
     def check(self) -> dict[str, str]:
         """Take a snapshot, and return what is missing by node name."""
         run = self._run
-        seen = self._seen = run.snapshot(details=False)
+        snapshot = self._seen = run.snapshot(details=False)
         self._lacking = _convergence_gaps(
-            run, seen, self._parts, self._k, self._id_bits
+            run, snapshot, self._parts, self._k, self._id_bits
         )
         if not self._lacking:
             return {}
-        state = self._lacking, live_successors(seen.alive)
+        state = self._lacking, live_successors(snapshot.alive)
         if state != self._state:
             self._state = state
             self.note_change()
@@ -388,11 +388,11 @@ def _convergence_gaps(
             return {}  # after a converged start: no key has had to move
         alive = run.snapshot(details=True).alive
         return key_gaps([node for node in alive if not node.is_attacker])
-    found: dict[str, str] = {}
+    missing: dict[str, str] = {}
     for part in parts:
         nodes = tuple(seen.nodes[place] for place in sorted(part))
-        found |= gaps(Snapshot(seen.at_s, nodes), k, id_bits)
-    return found
+        missing |= gaps(Snapshot(seen.at_s, nodes), k, id_bits)
+    return missing
 
 
 def _contacts_advice(kind: type[Any]) -> str:

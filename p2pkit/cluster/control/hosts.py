@@ -82,7 +82,7 @@ class Hosts:
         """Send a command to hosts, each with its argument; return replies by host."""
         futures = {host: self.carrier.begin(host, command, args[host]) for host in args}
         if not self.carrier.wait(futures.values(), timeout_s):
-            late = [str(host) for host, one in futures.items() if not one.done()]
+            late = [str(host) for host, future in futures.items() if not future.done()]
             hosts = ", ".join(late)
             what = f"{command} has not ended after {timeout_s:g} s on host {hosts}"
             advice = "allow more with timeout_s, or use fewer nodes"
@@ -91,9 +91,15 @@ class Hosts:
 
     def request_all(self, command: str, *args: Any) -> list[Any]:
         """Return the replies of all hosts, except those paused or exited."""
-        futures = [self.carrier.begin(one, command, *args) for one in self.responsive()]
+        futures = [
+            self.carrier.begin(host, command, *args) for host in self.responsive()
+        ]
         self._require_replies(futures)
-        replies = (x for x in futures if not isinstance(x.exception(), ClusterError))
+        replies = (
+            future
+            for future in futures
+            if not isinstance(future.exception(), ClusterError)
+        )
         return [reply.result() for reply in replies]
 
     def broadcast(self, command: str, *args: Any) -> list[Future[Any]]:
@@ -101,9 +107,9 @@ class Hosts:
 
         A paused process runs the command first when it resumes.
         """
-        hosts = [one for one in range(self.carrier.hosts) if self.carrier.is_up(one)]
+        hosts = [host for host in range(self.carrier.hosts) if self.carrier.is_up(host)]
         paused = self.paused()
-        futures = {one: self.carrier.begin(one, command, *args) for one in hosts}
+        futures = {host: self.carrier.begin(host, command, *args) for host in hosts}
         return [future for host, future in futures.items() if host not in paused]
 
     def wait_for(self, futures: list[Future[Any]]) -> None:

@@ -44,7 +44,7 @@ class InFlightMessage(NamedTuple):
 def in_flight(run: ClusterRun) -> list[InFlightMessage]:
     """Return the messages in flight, in order of arrival."""
     name_of = run.frame_builder.names.of_address
-    found = []
+    messages = []
     with run.carrier.lock:
         for entry in _simulation(run).scheduler.deliveries():
             arrives_s, _, to, sender, data = entry
@@ -52,8 +52,8 @@ def in_flight(run: ClusterRun) -> list[InFlightMessage]:
                 ends = to.other.node.name, to.node.name
             else:
                 ends = name_of(sender), name_of(to)
-            found.append(InFlightMessage(*ends, data, arrives_s, entry))
-    return found
+            messages.append(InFlightMessage(*ends, data, arrives_s, entry))
+    return messages
 
 
 def wait_for_send(run: ClusterRun, limit_s: float) -> None:
@@ -70,7 +70,9 @@ def wait_for_send(run: ClusterRun, limit_s: float) -> None:
 def drop(run: ClusterRun, source: str, target: str, skip: int) -> None:
     """Drop a message in flight, see `Cluster.drop`."""
     with run.carrier.lock:
-        flying = [one for one in in_flight(run) if one[:2] == (source, target)]
+        flying = [
+            message for message in in_flight(run) if message[:2] == (source, target)
+        ]
         if not 0 <= skip < len(flying):
             reason = (
                 f"cannot drop message {skip} (counted from 0) from {source} to "
@@ -89,10 +91,12 @@ def drop(run: ClusterRun, source: str, target: str, skip: int) -> None:
             return
         resent_s = lost.arrives_s + INITIAL_RTO_S
         end.other.due_s = max(end.other.due_s, resent_s)
-        for one in flying[skip:]:
-            if one.stream is end:
-                scheduler.withdraw(one.entry)
-                scheduler.deliver_at(max(one.arrives_s, resent_s), *one.entry[2:])
+        for message in flying[skip:]:
+            if message.stream is end:
+                scheduler.withdraw(message.entry)
+                scheduler.deliver_at(
+                    max(message.arrives_s, resent_s), *message.entry[2:]
+                )
 
 
 def _simulation(run: ClusterRun) -> Any:

@@ -62,9 +62,12 @@ def join(
         wave_size = len(todo) if run.adjacency else max(1, len(inside))
         wave = todo[:wave_size]
         todo = todo[wave_size:]
-        known = {x: run.bootstrap_peers(x, inside, run.rng) or [*outside] for x in wave}
+        known = {
+            node: run.bootstrap_peers(node, inside, run.rng) or [*outside]
+            for node in wave
+        }
         failed |= _join_at_once(run, known, deadline_s)
-        inside.extend(one.index for one in wave)
+        inside.extend(node.index for node in wave)
         bar.update(len(wave))
         if todo:
             _stabilize_ring(run, deadline_s)
@@ -90,13 +93,13 @@ def _join_at_once(
 ) -> dict[str, str]:
     """Join nodes concurrently through their contacts; return the errors by name."""
     orders: dict[int, list[tuple[str, Sequence[Address]]]] = {}
-    for one, via in known.items():
-        orders.setdefault(one.host, []).append((one.name, via))
+    for node, via in known.items():
+        orders.setdefault(node.host, []).append((node.name, via))
     left_s = max(0.1, deadline_s - run.carrier.now())
     replies = run.hosts.request_each("join", orders, left_s)
     why = {name: reason for some in replies.values() for name, reason in some}
-    for one in known:
-        run.set_joined(one, one.name not in why)
+    for node in known:
+        run.set_joined(node, node.name not in why)
     return why
 
 
@@ -133,7 +136,7 @@ def stated_links(kind: type[Any]) -> Mapping[str, Any]:
 def maintain(run: ClusterRun, records: Sequence[NodeRecord], until_s: float) -> None:
     """Run one round of maintenance; raise `RequestTimeout` if it ends late."""
     hosts = group_by_host(records)
-    names = {host: [one.name for one in some] for host, some in hosts.items()}
+    names = {host: [node.name for node in nodes] for host, nodes in hosts.items()}
     run.hosts.request_each("maintain", names, max(0.0, until_s - run.carrier.now()))
 
 
@@ -153,16 +156,16 @@ def _retry_joins(
         if not newcomer.joined and newcomer.state == "alive"
     ]
     while left and run.carrier.now() < deadline_s:
-        known = {one: _joined_neighbors(run, one) for one in left}
-        wave = {one: via for one, via in known.items() if via}
+        known = {node: _joined_neighbors(run, node) for node in left}
+        wave = {node: via for node, via in known.items() if via}
         if not wave:
             wave = {left[0]: []}
             if left[0].disk is None:  # never discard what a restarted node has saved
-                run.restart(left[0], keep_state=False)  # or it retries the same peers
-        for one in wave:
-            failed.pop(one.name, None)
+                run.restart(left[0], keep_state=False)  # else it retries the same peers
+        for node in wave:
+            failed.pop(node.name, None)
         failed |= _join_at_once(run, wave, deadline_s)
-        left = [one for one in left if one not in wave]
+        left = [node for node in left if node not in wave]
 
 
 def _joined_neighbors(run: ClusterRun, record: NodeRecord) -> list[Address]:
@@ -181,20 +184,22 @@ def topology_mismatch(run: ClusterRun) -> str:
     Only links between running nodes are expected.
     """
     nodes = run.snapshot(details=False).nodes
-    if is_complete(run) and all(as_others(x.edges) for x in nodes if x.is_alive):
+    if is_complete(run) and all(
+        as_others(node.edges) for node in nodes if node.is_alive
+    ):
         return ""
-    alive = {one.address: place for place, one in enumerate(nodes) if one.is_alive}
-    given = _given_links(run)
+    alive = {node.address: place for place, node in enumerate(nodes) if node.is_alive}
+    requested = _given_links(run)
     actual = {
         (min(place, other), max(place, other))
-        for place, one in enumerate(nodes)
-        for edge in one.edges
+        for place, node in enumerate(nodes)
+        for edge in node.edges
         if (other := alive.get(edge.to.address, place)) != place
     }
     living = set(alive.values())
-    expected = {(a, b) for a, b in given if a in living and b in living}
+    expected = {(a, b) for a, b in requested if a in living and b in living}
     missing = sorted(expected - actual)
-    added = sorted(actual - given)
+    added = sorted(actual - requested)
     differences = [
         f"{len(some)} {what}, {_format_links(run, some)}"
         for what, some in (("are missing", missing), ("were added", added))
@@ -208,7 +213,7 @@ def topology_mismatch(run: ClusterRun) -> str:
         why = f"Nodes lack sockets: {run.socket_shortage.why}"
         run.socket_shortage = None
     return (
-        f"the overlay is not the topology that was given: of {len(given)} links "
+        f"the overlay is not the topology that was given: of {len(requested)} links "
         f"{'; '.join(differences)}. {why}"
     )
 

@@ -225,7 +225,7 @@ def record_calls(function: F) -> F:
 
 @lru_cache(maxsize=256)
 def _is_handle(kind: type) -> bool:
-    members = (one for base in kind.__mro__ for one in vars(base).values())
+    members = (member for base in kind.__mro__ for member in vars(base).values())
     return any(getattr(member, "is_recorded", None) is True for member in members)
 
 
@@ -246,9 +246,9 @@ def _copy_argument(value: Any, size: list[int]) -> Any:
     if kind in (bytes, str):
         size[0] += len(value)
     elif kind in (list, tuple):
-        return kind([_copy_argument(one, size) for one in value])
+        return kind([_copy_argument(element, size) for element in value])
     elif kind is dict:
-        items = {name: _copy_argument(one, size) for name, one in value.items()}
+        items = {name: _copy_argument(element, size) for name, element in value.items()}
         return items or _NO_ITEMS
     elif kind.__name__ == "Node" and hasattr(value, "_cluster"):
         return NodeName(value.name)
@@ -259,9 +259,11 @@ def _restore_argument(value: Any, cluster: _Replayable) -> Any:
     """Restore an argument for a replay: the inverse of `_copy_argument`."""
     kind = type(value)
     if kind in (list, tuple):
-        return kind([_restore_argument(one, cluster) for one in value])
+        return kind([_restore_argument(element, cluster) for element in value])
     if kind is dict:
-        return {name: _restore_argument(one, cluster) for name, one in value.items()}
+        return {
+            name: _restore_argument(element, cluster) for name, element in value.items()
+        }
     return cluster[str(value)] if kind is NodeName else value
 
 
@@ -277,7 +279,9 @@ def decimal_steps(from_s: float, to_s: float) -> Iterator[float]:
         exact_s = to_s - from_s
         near = (exact_s, math.nextafter(exact_s, 0), math.nextafter(exact_s, math.inf))
         tried = (*(round(exact_s, digits) for digits in range(13)), *near)
-        span_s = next((one for one in tried if from_s + one == to_s), exact_s / 2)
+        span_s = next(
+            (step_s for step_s in tried if from_s + step_s == to_s), exact_s / 2
+        )
         yield span_s
         from_s += span_s
 

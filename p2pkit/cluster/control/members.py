@@ -108,7 +108,9 @@ _COUNTERS_LOCK = threading.Lock()
 
 
 def _sum_of_counts(one: Counters) -> int:
-    messages = sum(x.messages for x in (*one.sent.values(), *one.received.values()))
+    messages = sum(
+        tally.messages for tally in (*one.sent.values(), *one.received.values())
+    )
     return messages + one.events + sum((*one.rejected.values(), *one.dropped.values()))
 
 
@@ -126,13 +128,13 @@ class JoinedNodes:
         """Insert or remove a node according to its record."""
         with self._lock:
             indices = self._indices
-            at = bisect_left(indices, node.index)
-            is_listed = at < len(indices) and indices[at] == node.index
+            position = bisect_left(indices, node.index)
+            is_listed = position < len(indices) and indices[position] == node.index
             is_member = node.joined and node.state == "alive"
             if is_member and not is_listed:
-                indices.insert(at, node.index)
+                indices.insert(position, node.index)
             elif is_listed and not is_member:
-                del indices[at]
+                del indices[position]
 
     def indices(self, but: int = -1) -> "array[int]":
         """Return a copy of the joined nodes' indices, excluding the index `but`."""
@@ -142,12 +144,12 @@ class JoinedNodes:
 
 
 def readdress(value: Any, departed: dict[Address, NodeRecord]) -> Any:
-    """Return a copy of built-in fault rules that names departed nodes' successors."""
+    """Copy built-in fault rules, replacing departed nodes with their successors."""
     kind = type(value)
     if kind is tuple and tuple(map(type, value)) == (str, int):
         return departed[value].address if value in departed else value
     if kind is tuple or kind is frozenset:
-        return kind(readdress(one, departed) for one in value)
+        return kind(readdress(element, departed) for element in value)
     if kind is dict:
         return dict(readdress(item, departed) for item in value.items())
     if kind.__module__ == Plan.__module__:

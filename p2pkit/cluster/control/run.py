@@ -198,22 +198,29 @@ class ClusterRun:
     ) -> None:
         """Create the nodes of new records on their hosts, at the given addresses."""
         hosts = members.group_by_host(nodes)
-        at = dict(zip((one.name for one in nodes), listen, strict=True))
+        addresses = dict(zip((node.name for node in nodes), listen, strict=True))
         if self.fleet is not None:
-            for one in nodes:
-                at[one.name] = self.fleet.machine_of(one.host).ip, at[one.name][1]
+            for node in nodes:
+                addresses[node.name] = (
+                    self.fleet.machine_of(node.host).ip,
+                    addresses[node.name][1],
+                )
         arguments = {
-            host: [(one.name, at[one.name], None, one.kind, 0) for one in some]
-            for host, some in hosts.items()
+            host: [
+                (node.name, addresses[node.name], None, node.kind, 0) for node in hosted
+            ]
+            for host, hosted in hosts.items()
         }
         self.records += nodes
-        self._honest_count += sum(not one.is_attacker for one in nodes)
-        self.by_name |= {one.name: one for one in nodes}
+        self._honest_count += sum(not node.is_attacker for node in nodes)
+        self.by_name |= {node.name: node for node in nodes}
         for host, contacts in self.hosts.request_each("add", arguments).items():
-            for one, contact in zip(hosts[host], contacts, strict=True):
-                one.id, one.address = node_id, address = contact
-                self.frame_builder.add_node(one.name, node_id, address, one.is_attacker)
-                one.state = "alive"
+            for node, contact in zip(hosts[host], contacts, strict=True):
+                node.id, node.address = node_id, address = contact
+                self.frame_builder.add_node(
+                    node.name, node_id, address, node.is_attacker
+                )
+                node.state = "alive"
         self.place_nodes(None if len(nodes) == len(self.records) else nodes)
         self.update_targets()
 
@@ -236,7 +243,7 @@ class ClusterRun:
 
     def allow_socket(self, sock: socket.socket) -> None:
         """Let nodes reply to a socket of `Cluster.dial`, unless there are attackers."""
-        still_open = [one for one in self._dialed if one[0].fileno() >= 0]
+        still_open = [dialed for dialed in self._dialed if dialed[0].fileno() >= 0]
         self._dialed = [*still_open, (sock, sock.getsockname())]
         self.update_targets()
 
@@ -288,12 +295,14 @@ class ClusterRun:
         They still apply to what nodes send, also to these programs.
         A partition never applies: it names nodes, and a program is in no group.
         """
-        self.spawned = [one for one in self.spawned if not one.is_gone]
-        programs = [one.argv[0] for one in self.spawned]
+        self.spawned = [program for program in self.spawned if not program.is_gone]
+        programs = [program.argv[0] for program in self.spawned]
         rules = [
             rule.rule if isinstance(rule, Flapping) else rule for rule in self.rules
         ]
-        if self.link in (None, Link()) and all(isinstance(x, Partition) for x in rules):
+        if self.link in (None, Link()) and all(
+            isinstance(rule, Partition) for rule in rules
+        ):
             return
         reason = (
             "network faults cannot be applied to what spawned programs send "
@@ -310,27 +319,35 @@ class ClusterRun:
             logging.getLogger("p2pkit").warning(reason)
             raise ClusterError(reason)
         at_s = self.carrier.now()
-        found = {}
+        snapshots = {}
         replies = self.hosts.request_all("snapshot", details, None, is_final)
         named = list(self.by_name.items())
         contacts = {name: (node.id, node.address) for name, node in named}
         for reply in replies:
-            found.update(unpack_host(reply, contacts))
-        self._store_counters({name: one.counters for name, one in found.items()})
-        nodes = [found.get(record.name) or record.snapshot() for record in self.records]
+            snapshots.update(unpack_host(reply, contacts))
+        self._store_counters(
+            {name: snapshot.counters for name, snapshot in snapshots.items()}
+        )
+        nodes = [
+            snapshots.get(record.name) or record.snapshot() for record in self.records
+        ]
         if self.has_attackers:
             for node in self.records:
                 if node.is_attacker:
-                    seen = nodes[node.index]
-                    nodes[node.index] = msgspec.structs.replace(seen, is_attacker=True)
+                    snapshot = nodes[node.index]
+                    nodes[node.index] = msgspec.structs.replace(
+                        snapshot, is_attacker=True
+                    )
         return Snapshot(at_s, tuple(nodes))
 
     def counters(self) -> Counters:
         """Return the counters of all nodes added up."""
-        found: dict[str, Counters] = {}
+        by_name: dict[str, Counters] = {}
         for reply in self.hosts.request_all("counters"):
-            found |= self._store_counters(reply)
-        return total(found.get(record.name, record.counters) for record in self.records)
+            by_name |= self._store_counters(reply)
+        return total(
+            by_name.get(record.name, record.counters) for record in self.records
+        )
 
     def totals(self) -> tuple[int, int, float]:
         """Return the messages and payload bytes sent so far, and the nodes' uptime."""
@@ -416,10 +433,10 @@ class ClusterRun:
         if self._has_own_process(node) and hasattr(signal, "SIGSTOP"):  # not on Windows
             # A stopped process cannot reply, so fetch its state first.
             node.disk = self.hosts.request(node.host, "save", node.name)
-            seen = self._snapshot_of(node)
+            snapshot = self._snapshot_of(node)
             self._signal(node, "pause")
             node.paused_snapshot = msgspec.structs.replace(
-                seen, state="paused", counters=node.counters
+                snapshot, state="paused", counters=node.counters
             )
         else:
             self.hosts.request(node.host, "pause", node.name)
@@ -634,17 +651,19 @@ class ClusterRun:
 
     def _find_node(self, peer: Any) -> Contact | None:
         """Return the node that a handle, name, index or address refers to, if any."""
-        found = None
+        node = None
         if isinstance(peer, str):
-            found = self._named(peer)
+            node = self._named(peer)
         elif isinstance(peer, tuple):
-            found = next((one for one in self.records if one.address == peer), None)
+            node = next(
+                (record for record in self.records if record.address == peer), None
+            )
         elif not isinstance(peer, bool) and isinstance(peer, Integral):
             with suppress(IndexError):
-                found = self.records[int(peer)]
+                node = self.records[int(peer)]
         elif isinstance(record := getattr(peer, "_record", None), NodeRecord):
-            found = record if self.by_name.get(record.name) is record else None
-        return None if found is None else Contact(found.id, found.address)
+            node = record if self.by_name.get(record.name) is record else None
+        return None if node is None else Contact(node.id, node.address)
 
     def set_clock_rate(self, node: NodeRecord, pace: float) -> None:
         """Make a node's clock run `pace` times as fast."""
@@ -671,10 +690,10 @@ class ClusterRun:
             for record in self.records
             if record.is_attacker and record.state == "alive"
         ]
-        contacts = [Contact(one.id, one.address) for one in live]
+        contacts = [Contact(attacker.id, attacker.address) for attacker in live]
         arguments = {
-            host: ([one.name for one in some], contacts)
-            for host, some in members.group_by_host(live).items()
+            host: ([attacker.name for attacker in hosted], contacts)
+            for host, hosted in members.group_by_host(live).items()
         }
         self.hosts.request_each("introduce", arguments)
 

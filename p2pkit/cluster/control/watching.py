@@ -206,7 +206,7 @@ class MessageWindow:
         if not self.limit:
             if can_ask:
                 self._totals.append(self._read_totals())
-                self._before, self._after = (total[0] for total in self._totals)
+                self._before, self._after = (totals[0] for totals in self._totals)
             return
         try:
             if can_ask:

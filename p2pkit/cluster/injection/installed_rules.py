@@ -30,7 +30,7 @@ class InstalledRules:
         installed = () if self._is_removed else self.rules
         for rule in installed:
             # Only its last copy: an outer block may have installed the same object.
-            for index in [i for i, one in enumerate(left) if one is rule][-1:]:
+            for index in [i for i, other in enumerate(left) if other is rule][-1:]:
                 del left[index]
         self._is_removed = True
         if len(left) != len(self._run.rules):
@@ -69,11 +69,11 @@ def partition(run: ClusterRun, groups: Sequence[Iterable[int]]) -> InstalledRule
             "second group"
         )
         raise ClusterError(reason)
-    names = Counter(one.name for group in members for one in group)
+    names = Counter(node.name for group in members for node in group)
     if twice := sorted(name for name, times in names.items() if times > 1):
         reason = f"{twice[0]} stands in two groups: a node is in one part, or in none"
         raise ClusterError(reason)
-    rule = Partition([[one.address for one in group] for group in members])
+    rule = Partition([[node.address for node in group] for group in members])
     return InstalledRules(run, [rule])
 
 

@@ -406,7 +406,7 @@ class MuteLink(Disconnection):
     weights = {Pool.LINK: 1}
 
     def begin(self, run: ClusterRun, source: int, to: int) -> EndFault:
-        ends = ([run.record_of(one).address] for one in (source, to))
+        ends = ([run.record_of(node).address] for node in (source, to))
         return InstalledRules(run, [OneWayCut(*ends)]).remove
 
 

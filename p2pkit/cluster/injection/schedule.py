@@ -94,7 +94,7 @@ class Step(msgspec.Struct, frozen=True):
     def among(self, places: Mapping[int, int]) -> Step:
         """Return the same step with its nodes renumbered by `places`."""
         who = self.nodes
-        args = *(places[one] for one in who), *self.args[len(who) :]
+        args = *(places[node] for node in who), *self.args[len(who) :]
         return msgspec.structs.replace(self, args=args)
 
     def __str__(self) -> str:
@@ -123,8 +123,8 @@ class Step(msgspec.Struct, frozen=True):
                 run.bind(run.record_of(node), verb, tuple(args), {})
             else:
                 FAULTS[self.do].require(self.args)
-                for one in self.nodes:
-                    run.record_of(one)
+                for target in self.nodes:
+                    run.record_of(target)
         except (ClusterError, IndexError, TypeError, ValueError) as error:
             reason = f"invalid step {self!r}: {error}"
             raise ClusterError(reason) from None
@@ -237,13 +237,13 @@ def follow(run: ClusterRun, steps: Iterable[Step]) -> ScheduleRunner:
     """
     plan = sorted(steps, key=attrgetter("at_s"))
     checked: list[tuple[Any, ...]] = []  # a workload repeats a few forms of calls
-    for one in plan:
-        if one.do != "call" or not (0 <= one.at_s < inf and one.lasts_s == inf):
-            one.require(run)
-        elif (form := (one.args[:2], len(one.args))) not in checked:
-            one.require(run)
+    for step in plan:
+        if step.do != "call" or not (0 <= step.at_s < inf and step.lasts_s == inf):
+            step.require(run)
+        elif (form := (step.args[:2], len(step.args))) not in checked:
+            step.require(run)
             checked = [form, *checked[:MAX_FORMS]]
-    return ScheduleRunner(run, ((one.at_s, partial(one.begin, run)) for one in plan))
+    return ScheduleRunner(run, ((step.at_s, partial(step.begin, run)) for step in plan))
 
 
 # Churn: nodes leave and rejoin according to a model.

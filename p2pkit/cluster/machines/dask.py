@@ -130,7 +130,9 @@ class DaskWorkers:
             time.sleep(POLL_S)
         self.addresses = sorted(threads)
         self.cores = [threads[address] for address in self.addresses]
-        local = [thread for thread in threads if ip_address(_ip_of(thread)).is_loopback]
+        local = [
+            address for address in threads if ip_address(_ip_of(address)).is_loopback
+        ]
         if 0 < len(local) < len(threads):
             reason = (
                 f"the worker {local[0]} is on a loopback, where nodes of other "
@@ -203,7 +205,7 @@ class DaskWorkers:
     def _find_replacement(self, worker: str) -> str:
         """Return a worker on the same machine, if possible one that has no agent."""
         ip = _ip_of(worker)
-        there = [one for one in self._thread_counts() if _ip_of(one) == ip]
+        there = [address for address in self._thread_counts() if _ip_of(address) == ip]
         if not there:
             reason = (
                 f"no worker is left at {ip}, and nodes keep their address: start one "

@@ -248,7 +248,9 @@ class Fleet:
 
     def _connected(self) -> dict[int, Machine]:
         return {
-            n: one for n, one in self._machines.items() if one.ip and not one.why_down
+            n: machine
+            for n, machine in self._machines.items()
+            if machine.ip and not machine.why_down
         }
 
     def _ping(self, machine: Machine) -> None:

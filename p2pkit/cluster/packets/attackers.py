@@ -135,10 +135,10 @@ def start_attackers(
     run.register_kinds([(host, number) for host in hosts])
     width = max(2, len(str(before + count - 1)))
     records = []
-    for one in range(count):
-        name = f"x{before + one:0{width}d}"
-        host = hosts[one % len(hosts)]
-        records.append(run.new_record(others + one, name, host, number))
+    for index in range(count):
+        name = f"x{before + index:0{width}d}"
+        host = hosts[index % len(hosts)]
+        records.append(run.new_record(others + index, name, host, number))
     run.create_nodes(records, listen)
     run.introduce_attackers()
     return records
@@ -169,26 +169,27 @@ def forge(
     """
     encode = run.task.protocol_class.codec.encode
     targets = run.targets
-    given: list[Any] = [forged] if hasattr(forged, "haslayer") else list(forged)
+    forgeries: list[Any] = [forged] if hasattr(forged, "haslayer") else list(forged)
     crafted: list[bytes] = []
-    if given and all(hasattr(one, "haslayer") for one in given):
-        crafted = import_layers("workbench").build_all(given)
+    if forgeries and all(hasattr(forgery, "haslayer") for forgery in forgeries):
+        crafted = import_layers("workbench").build_all(forgeries)
         datagrams = [_extract_datagram(data, targets) for data in crafted]
-    elif all(hasattr(one, "message") for one in given):
+    elif all(hasattr(forgery, "message") for forgery in forgeries):
         datagrams = [
             Outgoing(
-                targets.require(one.source),
-                targets.require(one.to),
-                encode(one.message),
+                targets.require(forgery.source),
+                targets.require(forgery.to),
+                encode(forgery.message),
             )
-            for one in given
+            for forgery in forgeries
         ]
     else:
         reason = (
-            f"forge takes either Forged messages or scapy packets, not {brief(given)}"
+            "forge takes either Forged messages or scapy packets, "
+            f"not {brief(forgeries)}"
         )
         raise ClusterError(reason)
-    if not run.is_confined and (crafted or _may_redirect(run, given)):
+    if not run.is_confined and (crafted or _may_redirect(run, forgeries)):
         for peer in options.outside:
             if not ip_address(peer[0]).is_loopback:
                 reason = (
@@ -219,7 +220,7 @@ def _may_redirect(run: ClusterRun, forged: list[Any]) -> bool:
     from p2pkit.protocols import Kademlia
     from p2pkit.protocols.kademlia.messages import Query
 
-    are_queries = all(isinstance(one.message, Query) for one in forged)
+    are_queries = all(isinstance(forgery.message, Query) for forgery in forged)
     return not (are_queries and run.task.protocol_class is Kademlia)
 
 
@@ -291,8 +292,8 @@ def workbench(run: ClusterRun, network: str, open_socket: OpenSocket) -> Workben
 
 def has_headers(packet: Any) -> bool:
     """Return whether a packet includes link, IP or transport headers."""
-    found: bool = import_layers("workbench").has_headers(packet)
-    return found
+    includes_headers: bool = import_layers("workbench").has_headers(packet)
+    return includes_headers
 
 
 def require_private(network: str) -> None:

@@ -163,9 +163,12 @@ class Capture:
             source=source.name,
             why=source.why,
             balance=balance,
-            names={name: format_address(at) for at, name in nodes.items()},
+            names={name: format_address(address) for address, name in nodes.items()},
             ends=_source_names(accounting.names(nodes)),
-            departed={format_address(at): x for at, x in accounting.departed().items()},
+            departed={
+                format_address(address): name
+                for address, name in accounting.departed().items()
+            },
             protocol=f"{protocol.__module__}.{protocol.__qualname__}",
             carrier=protocol.carrier,
             network=self._spec.network,
@@ -176,8 +179,10 @@ class Capture:
             epoch_s=self._spec.epoch_s,
             began_s=accounting.began_s,
             ended_s=accounting.ended_s,
-            before={name: one.counters for name, one in accounting.before.items()},
-            after={name: one.counters for name, one in accounting.after.items()},
+            before={
+                name: counts.counters for name, counts in accounting.before.items()
+            },
+            after={name: counts.counters for name, counts in accounting.after.items()},
         )
 
 
@@ -186,7 +191,7 @@ def _source_names(names: Names) -> dict[str, str]:
     is_routed = not names.ends.keys().isdisjoint(names.nodes)  # NATs' public addresses
     if not is_routed and len({host for host, _ in names.nodes}) == len(names.nodes):
         return {}
-    return {format_address(at): name for at, name in names.ends.items()}
+    return {format_address(address): name for address, name in names.ends.items()}
 
 
 def empty_packets(path: str | os.PathLike[str] | None) -> Packets:
@@ -239,13 +244,16 @@ class CaptureAccounting:
 
     def departed(self) -> dict[Address, str]:
         """Return the addresses of departed nodes, with their successors' names."""
-        return {at: one.name for at, one in self._run.departed.copy().items()}
+        return {
+            address: record.name
+            for address, record in self._run.departed.copy().items()
+        }
 
     def balance(self, report: Report) -> Balance:
         """Reconcile the captured packets with the change in the counters."""
         names = {record.name for record in self._run.records}
-        before = {name: one.wire for name, one in self.before.items()}
-        after = {name: one.wire for name, one in self.after.items()}
+        before = {name: counts.wire for name, counts in self.before.items()}
+        after = {name: counts.wire for name, counts in self.after.items()}
         for name in names - self._exits_before.keys():
             before[name] = NO_COUNTS
         for record in self._run.records:
@@ -255,17 +263,17 @@ class CaptureAccounting:
 
     def _count(self, held: SuspendedHosts, captures: int) -> dict[str, NodeCounts]:
         """Return the counts of nodes that reply or have no process, by name."""
-        found: dict[str, NodeCounts] = {}
+        counts: dict[str, NodeCounts] = {}
         for host in held.request_all("count", captures):
-            found |= host.nodes
+            counts |= host.nodes
             self._ends |= host.ends
         for record in self._run.records:
             earlier = record.exited_wire or NO_COUNTS
-            if (now := found.get(record.name)) is not None:
-                found[record.name] = NodeCounts(earlier + now.wire, now.counters)
+            if (now := counts.get(record.name)) is not None:
+                counts[record.name] = NodeCounts(earlier + now.wire, now.counters)
             elif not self._run.carrier.is_up(record.host):
-                found[record.name] = NodeCounts(earlier, record.counters)
-        return found
+                counts[record.name] = NodeCounts(earlier, record.counters)
+        return counts
 
 
 # Capture sources, tried in order.
@@ -422,7 +430,9 @@ class TapSource(Source):
         run = self._spec.run
         if self._tap in run.on_host_restart:
             run.on_host_restart.remove(self._tap)
-        self._reports += [one for one in held.request_all("untap") if one is not None]
+        self._reports += [
+            report for report in held.request_all("untap") if report is not None
+        ]
         for host in range(run.carrier.hosts):
             if run.carrier.is_up(host) and host not in held.hosts:
                 run.carrier.begin(host, "untap")  # executed when it resumes
@@ -439,9 +449,11 @@ class TapSource(Source):
                 f"{len(files) - len(self._reports)} host processes ended or stood "
                 f"still, and their notes of the last {FLUSH_S:g} s are not here"
             )
-        seen = census.packets + unsaved
+        packet_count = census.packets + unsaved
         trouble = next(filter(None, problems), "")
-        return Report(seen, dropped=0, unsaved=unsaved, trouble=trouble, census=census)
+        return Report(
+            packet_count, dropped=0, unsaved=unsaved, trouble=trouble, census=census
+        )
 
     def close(self) -> None:
         self._folder.cleanup()

@@ -49,7 +49,7 @@ def suspend_hosts(run: ClusterRun) -> Iterator[SuspendedHosts]:
     futures = {host: carrier.begin(host, "hold") for host in run.hosts.responsive()}
     try:
         carrier.wait(futures.values(), SUSPEND_TIMEOUT_S)
-        replied = (host for host, one in futures.items() if one.done())
+        replied = (host for host, future in futures.items() if future.done())
         suspended = [host for host in replied if futures[host].exception() is None]
         yield SuspendedHosts(run, suspended)
     finally:

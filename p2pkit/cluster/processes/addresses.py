@@ -168,8 +168,8 @@ class Addresses:
             try:
                 with _reserve(f"net-{self._net}") as held:
                     for kind in (socket.SOCK_DGRAM, socket.SOCK_STREAM):
-                        one = held.enter_context(socket.socket(socket.AF_INET, kind))
-                        one.bind((f"127.{self._net}.255.254", self.port))
+                        sock = held.enter_context(socket.socket(socket.AF_INET, kind))
+                        sock.bind((f"127.{self._net}.255.254", self.port))
                     self._claim = held.pop_all()
             except OSError as error:
                 if error.errno not in (errno.EADDRINUSE, errno.EACCES):

@@ -66,7 +66,7 @@ def reduce_class(kind: Any, generic: ReduceTuple) -> ReduceTuple:
             if key in kind.__struct_fields__ or key.startswith(GENERATED_ATTRIBUTES):
                 del attributes[key]
     elif issubclass(kind, enum.Enum):  # its `__init__` may have set attributes
-        members = {one.name: vars(one) for one in kind}
+        members = {member.name: vars(member) for member in kind}
         for alias in kind.__members__:
             attributes.pop(alias, None)
         args = (*args[:3], {k: v.value for k, v in kind.__members__.items()}, *args[4:])
@@ -91,12 +91,12 @@ def struct_shape(kind: Any) -> tuple[Any, ...]:
     """Return what is needed to create a struct class again."""
     names = kind.__struct_fields__
     defaults = kind.__struct_defaults__
-    own = [one for one in get_annotations(kind) if one in names]
+    own = [name for name in get_annotations(kind) if name in names]
     options = {
         option: getattr(kind.__struct_config__, option) for option in STRUCT_OPTIONS
     }
     options["rename"] = dict(zip(names, kind.__struct_encode_fields__, strict=True))
-    options["kw_only"] = any(one not in kind.__match_args__ for one in own)
+    options["kw_only"] = any(name not in kind.__match_args__ for name in own)
     options["metaclass"] = type(kind)
     body = {"__module__": kind.__module__, "__annotations__": dict.fromkeys(own, Any)}
     factories = {}
@@ -119,7 +119,10 @@ def _make_struct(
     factories: dict[str, Callable[[], Any]],
     has_post_init: bool,
 ) -> type:
-    body |= {key: msgspec.field(default_factory=one) for key, one in factories.items()}
+    body |= {
+        key: msgspec.field(default_factory=factory)
+        for key, factory in factories.items()
+    }
     if has_post_init:  # msgspec looks it up once, before the real one is filled in
         body["__post_init__"] = lambda self: vars(kind)["__post_init__"](self)
     kind: type = new_class(name, bases, options, lambda space: space.update(body))

@@ -56,6 +56,6 @@ def _count_free(limit: int) -> int:
         if error.errno not in (errno.EMFILE, errno.ENFILE):
             raise
     finally:
-        for one in opened:
-            os.close(one)
+        for descriptor in opened:
+            os.close(descriptor)
     return len(opened)

@@ -234,24 +234,24 @@ def kill_descendants(known: Iterable[int]) -> None:
 def _signal_descendants(number: int) -> None:
     """Signal every descendant once, also those that are forked meanwhile."""
     done = {os.getpid()}
-    while found := _children(done) - done:
-        for pid in found:
+    while children := _children(done) - done:
+        for pid in children:
             with contextlib.suppress(ProcessLookupError):
                 os.kill(pid, number)
-        done |= found
+        done |= children
 
 
 def _children(parents: set[int]) -> set[int]:
     """Return the children of these processes, including zombies; Linux only."""
     if sys.platform != "linux":
         return set()
-    found = set()
+    children = set()
     for name in filter(str.isdigit, os.listdir("/proc")):
         with contextlib.suppress(OSError), open(f"/proc/{name}/stat", "rb") as file:
             # The name in parentheses may contain anything; state and parent follow it.
             if int(file.read().rpartition(b")")[2].split()[1]) in parents:
-                found.add(int(name))
-    return found
+                children.add(int(name))
+    return children
 
 
 if __name__ == "__main__":

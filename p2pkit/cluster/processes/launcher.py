@@ -215,12 +215,12 @@ class SpawnLauncher:
         return None
 
     def deaths(self) -> list[HostExit] | None:
-        found = []
+        exits = []
         for key, process in list(self._running.items()):
             if (status := process.poll()) is not None:
                 _pipe(self._running.pop(key)).close()
-                found.append(HostExit(*key, describe_exit(status)))
-        return found
+                exits.append(HostExit(*key, describe_exit(status)))
+        return exits
 
     def close(self) -> None:
         for process in self._running.values():
@@ -313,7 +313,7 @@ class SupervisorClient:
             files = [self._files.popleft() for _ in range(said.get("files", 0))]
             try:
                 future.set_result(read(SupervisorReply(said, files)))
-            except Exception as error:  # noqa: BLE001  # goes to who gave the order
+            except Exception as error:  # noqa: BLE001  # passed on to the caller
                 future.set_exception(error)
 
         with self._lock:
@@ -334,19 +334,20 @@ class SupervisorClient:
         except OSError:
             data = b""
             files = []
-        for one in files:
-            os.set_inheritable(one, False)  # for systems without MSG_CMSG_CLOEXEC
-            self._files.append(one)
+        for descriptor in files:
+            # For systems without MSG_CMSG_CLOEXEC.
+            os.set_inheritable(descriptor, False)
+            self._files.append(descriptor)
         if not data:
             self._end()
             return None
         *lines, self._buffer = (self._buffer + data).split(b"\n")
         events = []
-        for one in map(json.loads, lines):
-            if "answer" in one:
-                self._waiting.popleft()(one["answer"])
+        for descriptor in map(json.loads, lines):
+            if "answer" in descriptor:
+                self._waiting.popleft()(descriptor["answer"])
             else:
-                events.append(one)
+                events.append(descriptor)
         return events
 
     def close(self) -> None:

@@ -72,15 +72,18 @@ class ModulePolicy:
     def sources(self, name: str) -> dict[str, Source]:
         """Return the source of a module and of the user's modules that it imports."""
         if name not in self._sources:
-            found: dict[str, Source] = {}
+            sources: dict[str, Source] = {}
             todo = [name]
             while todo:
-                one = todo.pop()
-                if one not in found and is_user_module(one):
-                    found[one] = source = _read(sys.modules[one])
-                    package = sys.modules[one].__package__ or ""
-                    todo += [one.rpartition(".")[0], *_imports(source.text, package)]
-            self._sources[name] = found if found and found[name].text else {}
+                module_name = todo.pop()
+                if module_name not in sources and is_user_module(module_name):
+                    sources[module_name] = source = _read(sys.modules[module_name])
+                    package = sys.modules[module_name].__package__ or ""
+                    todo += [
+                        module_name.rpartition(".")[0],
+                        *_imports(source.text, package),
+                    ]
+            self._sources[name] = sources if sources and sources[name].text else {}
         return self._sources[name]
 
 
@@ -136,7 +139,7 @@ def _process_start_s() -> float:
 
 def _is_findable(name: str) -> bool:
     top = name.partition(".")[0]
-    return any(one.find_spec(top, None) for one in sys.meta_path)
+    return any(finder.find_spec(top, None) for finder in sys.meta_path)
 
 
 def _read(module: ModuleType) -> Source:
@@ -156,9 +159,9 @@ def _imports(text: str, package: str) -> list[str]:
     with suppress(SyntaxError):  # in the middle of an edit: `is_newer` reports that
         for node in ast.walk(ast.parse(text)):
             if isinstance(node, ast.Import):
-                names += [name.name for name in node.names]
+                names += [alias.name for alias in node.names]
             elif isinstance(node, ast.ImportFrom):
-                items = [name.name for name in node.names]
+                items = [alias.name for alias in node.names]
                 names += _absolute_names(package, node.level, items, node.module)
     return names
 
@@ -187,7 +190,7 @@ def _absolute_names(
     """Return the absolute names in ``from module import items``."""
     above = package.rsplit(".", level - 1)[0] if level else None
     base = ".".join(filter(None, [above, module]))
-    return [base, *(f"{base}.{one}" for one in items or ())]
+    return [base, *(f"{base}.{name}" for name in items or ())]
 
 
 # Assignments from a cell, such as ``mine.FANOUT = 5``, which no import repeats.

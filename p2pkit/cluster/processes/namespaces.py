@@ -90,11 +90,11 @@ def find_program(name: str) -> str:
     if platform.system() != "Linux":
         reason = 'real NATs need Linux: use carrier="virtual", or a Linux container'
         raise ClusterError(reason)
-    found = shutil.which(name) or shutil.which(name, path="/usr/sbin:/sbin")
-    if found is None:
+    path = shutil.which(name) or shutil.which(name, path="/usr/sbin:/sbin")
+    if path is None:
         reason = f"the program {name} is missing: install the package {PACKAGES[name]}"
         raise ClusterError(reason)
-    return found
+    return path
 
 
 @undebugged_children()

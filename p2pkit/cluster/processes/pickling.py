@@ -220,8 +220,12 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
             self._sources |= sources
             names = {*sources, *protocol_package(name)} - self._shared - self.imported
             self.imported |= names
-            if found := [one for n in sorted(names) for one in modules.assignments(n)]:
-                self._pending.append(Call(modules.assign, found))
+            if assignments := [
+                assignment
+                for module in sorted(names)
+                for assignment in modules.assignments(module)
+            ]:
+                self._pending.append(Call(modules.assign, assignments))
         return False
 
     def _reduce_definition(self, value: Any, forced: str) -> Any:
@@ -250,8 +254,8 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
             self._pending.append(Call(_provide_display))
         file = function.__code__.co_filename
         if file not in self._lines and not os.path.isfile(file):
-            self._lines[file] = linecache.getlines(file)  # those of a cell
-        self._pending += (sys.modules[one] for one in modules.imported_by(function))
+            self._lines[file] = linecache.getlines(file)  # a notebook cell's lines
+        self._pending += (sys.modules[name] for name in modules.imported_by(function))
 
     def _reduce_module(self, module: ModuleType) -> Any:
         name = module.__name__
@@ -320,11 +324,11 @@ def protocol_package(name: str) -> list[str]:
 
 def is_global(value: Any) -> bool:
     """Return whether a value is found in its module under its own name."""
-    found: Any = sys.modules.get(value.__module__)
+    target: Any = sys.modules.get(value.__module__)
     name = getattr(value, "__name__", "")  # a type alias has no qualified one
     for part in getattr(value, "__qualname__", name).split("."):
-        found = getattr(found, part, None)
-    return found is value
+        target = getattr(target, part, None)
+    return target is value
 
 
 def is_dispatcher(value: Any) -> bool:

@@ -41,7 +41,7 @@ class ProgramManager:
         self, argv: Sequence[str], env: Mapping[str, str] | None, cwd: str
     ) -> SpawnedProgram:
         """Start a program in the nodes' network, see `Cluster.spawn`."""
-        self._running = [one for one in self._running if not one.is_gone]
+        self._running = [program for program in self._running if not program.is_gone]
         if len(self._running) >= MAX_PROGRAMS:
             reason = f"{MAX_PROGRAMS} programs run in this cluster already: end some"
             raise ClusterError(reason)
@@ -54,10 +54,10 @@ class ProgramManager:
 
     def close(self) -> None:
         """Kill all programs, and wait until they have exited."""
-        for one in self._running:
-            one.kill()  # all at once; then wait
-        for one in self._running:
-            one.close()
+        for program in self._running:
+            program.kill()  # all at once; then wait
+        for program in self._running:
+            program.close()
         self._running = []
 
 
@@ -172,19 +172,19 @@ class SpawnedProgram:
         Raises `RequestTimeout` on timeout, and `ClusterError` if the program exits
         without writing such a line.
         """
-        found: list[str] = []
+        matches: list[str] = []
 
         def is_done() -> bool:
-            found[:] = [line for line in self._output.lines if text in line][:1]
-            return bool(found) or self._output.is_complete
+            matches[:] = [line for line in self._output.lines if text in line][:1]
+            return bool(matches) or self._output.is_complete
 
         if not self._wait_for(is_done, timeout_s):
             reason = f"{self.argv[0]} has not written {text!r} in {timeout_s:g} s"
             raise RequestTimeout(reason + self._tail())
-        if not found:
+        if not matches:
             reason = f"{self.argv[0]} has ended without writing {text!r}"
             raise ClusterError(reason + self._tail())
-        return found[0]
+        return matches[0]
 
     def close(self) -> None:
         """Kill the program and its descendants, and wait until they have exited."""

@@ -108,7 +108,7 @@ def pack_records(records: list[Record]) -> Item:
     try:
         return pack_reply("records", 0, [_as_row(record) for record in records])
     except Exception:  # noqa: BLE001  # pickling may raise anything
-        sendable = [_picklable_record(one) for one in records]
+        sendable = [_picklable_record(record) for record in records]
         return pack_reply("records", 0, sendable)
 
 

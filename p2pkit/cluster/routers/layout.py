@@ -140,21 +140,21 @@ def _parse_routers(wanted: Any, size: int) -> list[Router]:
     if isinstance(wanted, Mapping):
         return list(_router_per_node(wanted, size))
     is_many = isinstance(wanted, Iterable) and not isinstance(wanted, Router)
-    found = list(wanted) if is_many else [wanted]
-    if not all(isinstance(one, Router) for one in found):
+    routers = list(wanted) if is_many else [wanted]
+    if not all(isinstance(router, Router) for router in routers):
         reason = (
             'routers are given as {"port-restricted": 2 / 3}, {"symmetric": [4, 5]} or '
             f'[Router("full-cone", [4, 5])], not as {brief(wanted)}'
         )
         raise ClusterError(reason)
-    return found
+    return routers
 
 
 def _router_per_node(wanted: Mapping[str, Any], size: int) -> Iterator[Router]:
     """Yield one NAT per node; a fraction selects the last unassigned nodes."""
     free = dict.fromkeys(range(size))
     shares = {k: v for k, v in wanted.items() if not isinstance(v, Iterable)}
-    for kind in [one for one in wanted if one not in shares]:
+    for kind in [kind for kind in wanted if kind not in shares]:
         for index in _indexes(wanted[kind], size):
             free.pop(index, None)
             yield Router(kind, index)
@@ -176,10 +176,10 @@ def _router_per_node(wanted: Mapping[str, Any], size: int) -> Iterator[Router]:
 
 def _indexes(nodes: Any, size: int) -> list[int]:
     is_many = isinstance(nodes, Iterable) and not isinstance(nodes, str)
-    given = nodes if is_many else [nodes]
-    found = [require_int("a node behind a router", one) for one in given]
-    for one in found:
-        if not -size <= one < size:
-            reason = f"there is no node {one} for a router: they are 0 to {size - 1}"
+    listed = nodes if is_many else [nodes]
+    indexes = [require_int("a node behind a router", node) for node in listed]
+    for index in indexes:
+        if not -size <= index < size:
+            reason = f"there is no node {index} for a router: they are 0 to {size - 1}"
             raise ClusterError(reason)
-    return [one % size for one in found]
+    return [index % size for index in indexes]

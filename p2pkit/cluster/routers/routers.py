@@ -40,8 +40,8 @@ class Traffic(msgspec.Struct, frozen=True):
 
     def __repr__(self) -> str:
         rows = [
-            f"{name:13}{one.messages:>10,} messages{one.payload_bytes:>13,} bytes"
-            for name, one in self.sent.items()
+            f"{name:13}{tally.messages:>10,} messages{tally.payload_bytes:>13,} bytes"
+            for name, tally in self.sent.items()
         ]
         share = f"{self.relayed_share:.1%} of the protocol's bytes went through relays"
         return "\n".join([*rows, f"{share}; nodes that relay now: {len(self.relays)}"])
@@ -82,8 +82,8 @@ class Routers:
         It queries the first rendezvous node, or `server`.
         """
         server = server or self._layer.rendezvous[0]
-        found: Discovered = self._call_traversal(node, "discover", server)
-        return found
+        discovered: Discovered = self._call_traversal(node, "discover", server)
+        return discovered
 
     def path(self, node: int | str, peer: int | str) -> str:
         """Have a node reach a peer; return ``direct``, ``relayed`` or ``none``."""
@@ -94,11 +94,13 @@ class Routers:
         """Return the direct and relayed traffic, and the overhead of traversal."""
         sent = {name: Tally() for name in PURPOSES}
         relays = {}
-        for record in [one for one in self._run.records if one.state == "alive"]:
+        for record in [
+            record for record in self._run.records if record.state == "alive"
+        ]:
             tallies, clients = self._call_traversal(record.index, "report")
-            for name, one in tallies.items():
-                sent[name].messages += one.messages
-                sent[name].payload_bytes += one.payload_bytes
+            for name, tally in tallies.items():
+                sent[name].messages += tally.messages
+                sent[name].payload_bytes += tally.payload_bytes
             if clients:
                 relays[record.name] = clients
         return Traffic(sent, relays)
@@ -113,12 +115,12 @@ class Routers:
             for interface, packets in zip(("lan", "wan"), sides, strict=True):
                 recording = self._start_recording(home, interface, packets)
                 recordings.append(stack.enter_context(closing(recording)))
-            for one in recordings:
-                one.begin()
+            for recorder in recordings:
+                recorder.begin()
             yield sides
-            for one in recordings:
-                one.stop()
-            reports = [one.finish(Names({})) for one in recordings]
+            for recorder in recordings:
+                recorder.stop()
+            reports = [recorder.finish(Names({})) for recorder in recordings]
         if lost := sum(report.dropped + report.unsaved for report in reports):
             warnings.warn(f"the capture lacks {lost:,} packets", stacklevel=3)
 
@@ -134,7 +136,8 @@ class Routers:
         records = self._run.records
         places = self._layout.places.items()
         return {
-            (homes[home].outside, at[1]): records[i].name for i, (home, at) in places
+            (homes[home].outside, address[1]): records[i].name
+            for i, (home, address) in places
         }
 
     def open(self) -> None:
@@ -171,7 +174,7 @@ class Routers:
         ask(host, "route", homes, self._layout.public, self._config)
         if self._folder is not None:
             pairs = zip(homes, self._namespaces, strict=True)
-            paths = {at: path for home, path in pairs for at, _ in home.inside}
+            paths = {ip: path for home, path in pairs for ip, _ in home.inside}
             ask(host, "enter", paths)
 
     def _start_recording(

@@ -154,8 +154,10 @@ def _is_short(value: Any) -> bool:
 
 
 def _addresses(items: Iterable[Any]) -> tuple[Any, ...]:
-    found = (item.address if isinstance(item, Contact) else item for item in items)
-    return tuple(sorted(tuple(one) for one in found if is_address(one)))
+    candidates = (item.address if isinstance(item, Contact) else item for item in items)
+    return tuple(
+        sorted(tuple(address) for address in candidates if is_address(address))
+    )
 
 
 Column = dict[str, Value]
@@ -190,15 +192,15 @@ class AttributePicture:
         self._id_bits = overview.id_bits
         self.colors = {}
         columns = self._columns(overview.looks)
-        looks = {name: Look(keys=one.keys) for name, one in overview.looks.items()}
+        looks = {name: Look(keys=look.keys) for name, look in overview.looks.items()}
         state = self._state
         color = self._choose_color(columns) if state.color is None else state.color
         arrow = self._choose_arrow(columns) if state.arrow is None else state.arrow
         badge = self._choose_badge(columns) if state.badge is None else state.badge
         notes = [
-            f"no node has a value of {x!r} to draw"
-            for x in _chosen(state)
-            if x and x not in columns
+            f"no node has a value of {attribute!r} to draw"
+            for attribute in _chosen(state)
+            if attribute and attribute not in columns
         ]
         if color in columns:
             self._add_colors(looks, color, columns[color])
@@ -210,7 +212,7 @@ class AttributePicture:
             for name, value in columns[badge].items():
                 text = self._text(value, MAX_BADGE_CHARS) * (value.kind != "none")
                 looks[name] = looks[name]._replace(badge=text)
-        others = {k: x for k, x in columns.items() if k not in (color, badge)}
+        others = {k: column for k, column in columns.items() if k not in (color, badge)}
         self.notes = (*notes, *self._common_values(others, len(looks)))
         return looks
 
@@ -218,9 +220,9 @@ class AttributePicture:
         columns: dict[str, Column] = {}
         for node, look in looks.items():
             values = look.data.values if isinstance(look.data, Attributes) else {}
-            for name, found in values.items():
-                is_node = is_id(found.plain) and self._name_of(found.plain)
-                value = Value("peer", found.plain) if is_node else found
+            for name, reported in values.items():
+                is_node = is_id(reported.plain) and self._name_of(reported.plain)
+                value = Value("peer", reported.plain) if is_node else reported
                 columns.setdefault(name, {})[node] = value
                 if self._first_values.setdefault(name, value) != value:
                     self._varied.add(name)
@@ -351,11 +353,11 @@ class AttributePicture:
 
 
 def _kinds(column: Column) -> set[Kind]:
-    return {one.kind for one in column.values()} - {"none"}
+    return {value.kind for value in column.values()} - {"none"}
 
 
 def _count_values(column: Column) -> int:
-    return len({one.plain for one in column.values()})
+    return len({value.plain for value in column.values()})
 
 
 def _is_scalable(value: Value) -> bool:

@@ -126,7 +126,7 @@ class FrameBuilder:
         ends = sorted([(a,), (b,)])
         with self._lock:
             notes = self._active_notes
-            return [key for key, one in notes.items() if sorted(one.groups) == ends]
+            return [key for key, note in notes.items() if sorted(note.groups) == ends]
 
     def _note(self, key: object, text: str) -> Note:
         """Return a fault's timeline note, with the nodes that it separates."""
@@ -138,8 +138,10 @@ class FrameBuilder:
             case [Impairment(field="latency", peer=tuple()) as slow]:
                 groups = ([slow.node], [slow.peer])
                 latency_s = slow.much
-        names = tuple(tuple(sorted(map(self.names.of_address, x))) for x in groups)
-        if [len(name) for name in names] == [1, 1]:
+        names = tuple(
+            tuple(sorted(map(self.names.of_address, group))) for group in groups
+        )
+        if [len(group) for group in names] == [1, 1]:
             how = "cut" if latency_s is None else f"slowed to {1000 * latency_s:g} ms"
             text = f"link {names[0][0]} to {names[1][0]} {how}"
         # Time and text identify a note, and virtual time may not have advanced.
@@ -164,7 +166,7 @@ class FrameBuilder:
     def end_notes(self, kind: type) -> None:
         """End all ongoing timeline notes whose key has this type."""
         with self._lock:
-            for key in [note for note in self._active_notes if isinstance(note, kind)]:
+            for key in [key for key in self._active_notes if isinstance(key, kind)]:
                 self._end_note(key)
             self.flush()
 
@@ -202,7 +204,9 @@ class FrameBuilder:
         The nodes named in `alive` count as alive, even if they have died since.
         """
         with self._lock:
-            members = {name: copy(one) for name, one in self._graph.members.items()}
+            members = {
+                name: copy(member) for name, member in self._graph.members.items()
+            }
             for name in members.keys() & alive:
                 members[name].state = "alive"
             return self._looks.copy(), members, self._looks.records
@@ -452,10 +456,10 @@ class Feed(Closing):
 
     def _merge_older_half(self) -> None:
         """Merge the older half of the queue into one frame."""
-        one = self._frames.popleft()
+        frame = self._frames.popleft()
         for _ in range(MAX_FRAMES // 2):
-            one = merged(one, self._frames.popleft(), MAX_MERGED_MARKS)
-        self._frames.appendleft(one)
+            frame = merged(frame, self._frames.popleft(), MAX_MERGED_MARKS)
+        self._frames.appendleft(frame)
 
     def _downsample(self, frame: Frame) -> Frame:
         """Return the frame with its animations evenly thinned to the rate limit."""

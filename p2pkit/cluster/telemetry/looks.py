@@ -260,12 +260,12 @@ class LookTracker:
         return self._resolve(checked_look(look), node_id)
 
     def _resolve_cached(self, name: str, look: Look, node_id: int) -> NodeLook:
-        given = (look, node_id)
+        inputs = (look, node_id)
         old = self._resolved.get(name)
         with suppress(ValueError):  # arrays have no truth value; resolve them again
-            if old is not None and old[0] == given:
+            if old is not None and old[0] == inputs:
                 return old[1]
-        self._resolved[name] = given, self._resolve(checked_look(look), node_id)
+        self._resolved[name] = inputs, self._resolve(checked_look(look), node_id)
         return self._resolved[name][1]
 
     def _resolve(self, look: Look, node_id: int) -> NodeLook:
@@ -286,25 +286,37 @@ class LookTracker:
             x, y = look.position
             position = round(_finite(x), 3), round(_finite(y), 3)
         if look.sees is not None:
-            sees = {name(peer): str(one) for peer, one in look.sees.items()}
-        at = self._fraction
+            sees = {name(peer): str(belief) for peer, belief in look.sees.items()}
+        fraction = self._fraction
         return NodeLook(
-            at(node_id if look.id is None else look.id),
+            fraction(node_id if look.id is None else look.id),
             color,
             str(look.badge),
             position,
             str(look.group),
             tuple(map(str, look.cells)),
             tuple(map(str, look.rings)),
-            tuple((at(x.id), str(x.label), str(x.color)) for x in look.keys),
             tuple(
-                (at(x.first), at(x.last), str(x.label), str(x.color))
-                for x in look.ranges
+                (fraction(key.id), str(key.label), str(key.color)) for key in look.keys
             ),
             tuple(
-                (tuple(map(name, x.peers)), str(x.label), str(x.color), bool(x.dashed))
-                + (_finite(x.width),) * (x.width != 1)
-                for x in look.trails
+                (
+                    fraction(span.first),
+                    fraction(span.last),
+                    str(span.label),
+                    str(span.color),
+                )
+                for span in look.ranges
+            ),
+            tuple(
+                (
+                    tuple(map(name, trail.peers)),
+                    str(trail.label),
+                    str(trail.color),
+                    bool(trail.dashed),
+                )
+                + (_finite(trail.width),) * (trail.width != 1)
+                for trail in look.trails
             ),
             sees,
             bool(look.is_viewer),
@@ -323,11 +335,15 @@ class LookTracker:
 
     def _legend(self, old: Legend, looks: Mapping[str, NodeLook], error: str) -> Legend:
         """Return the legend: declared categories, then the others that are in use."""
-        it = self._drawing
-        chosen = self._picture or it
-        used = dict.fromkeys(x for look in looks.values() for x in look.colors())
+        drawing = self._drawing
+        chosen = self._picture or drawing
+        used = dict.fromkeys(
+            color for look in looks.values() for color in look.colors()
+        )
         colors = {name: HUES[hue] for name, hue in chosen.colors.items()}
-        colors = colors | {k: x for k, x in old.colors.items() if k in used} | colors
+        colors = (
+            colors | {k: color for k, color in old.colors.items() if k in used} | colors
+        )
         for name in used:
             if name and name not in colors and name not in HUES:
                 counts = Counter(colors.values())
@@ -335,13 +351,13 @@ class LookTracker:
         if error and not self._has_warned:
             self._has_warned = True
             logging.getLogger("p2pkit").warning("the drawing failed in %s", error)
-        legend = Legend(colors, HUES, dict(it.edges), error=error)
+        legend = Legend(colors, HUES, dict(drawing.edges), error=error)
         if self._low <= self._high:
             legend = replace(legend, scale=(chosen.scale, self._low, self._high))
         if self._picture is not None:
             legend = replace(legend, notes=self._picture.notes)
-        if it.chart is not None:
-            legend = replace(legend, chart=(it.chart.title, it.chart.kind))
+        if drawing.chart is not None:
+            legend = replace(legend, chart=(drawing.chart.title, drawing.chart.kind))
         return legend
 
     def _sample(self, looks: Mapping[str, NodeLook]) -> dict[str, float]:

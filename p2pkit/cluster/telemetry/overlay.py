@@ -85,9 +85,9 @@ class OverlayTracker:
         self.names.add(name, node_id, address)
         member = self.members[name]
         if member.address and member.is_other(node_id, address):
-            for one in self.members.values():  # their entries are for its predecessor
-                for edge in [edge for edge in one.edge_counts if edge[1] == name]:
-                    self._drop(one, edge)
+            for other in self.members.values():  # drop edges to the node it replaces
+                for edge in [edge for edge in other.edge_counts if edge[1] == name]:
+                    self._drop(other, edge)
         member.id = node_id
         member.address = address
         member.is_attacker = is_attacker
@@ -234,7 +234,11 @@ class OverlayTracker:
                 self._changed[name] = None
             return True
         if len(self._external) >= MAX_EXTERNAL_PEERS:
-            spare = (one for one, it in self._external.items() if not it.edge_count)
+            spare = (
+                peer_name
+                for peer_name, peer in self._external.items()
+                if not peer.edge_count
+            )
             if (oldest := next(spare, None)) is None:
                 return False
             self._remove_external(oldest)

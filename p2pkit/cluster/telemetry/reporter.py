@@ -253,17 +253,19 @@ def unpack_host(
         Edge(look.kinds[kind], contacts[contact])
         for kind, contact in zip(flat[::2], flat[1::2], strict=True)
     ]
-    shared = [Members(edges[index] for index in array("I", x)) for x in look.shared]
-    found = {}
-    for one in look.looks:
-        own: Any = tuple([edges[index] for index in array("I", one.edges)])
-        if one.shared is not None:
-            own = Others(shared[one.shared[0]], one.shared[1])
-        who = one.name, *places[one.name]
-        found[one.name] = NodeSnapshot(
-            *who, one.state, own, one.counters, details=one.details
+    shared = [
+        Members(edges[index] for index in array("I", packed)) for packed in look.shared
+    ]
+    snapshots = {}
+    for node in look.looks:
+        own: Any = tuple([edges[index] for index in array("I", node.edges)])
+        if node.shared is not None:
+            own = Others(shared[node.shared[0]], node.shared[1])
+        who = node.name, *places[node.name]
+        snapshots[node.name] = NodeSnapshot(
+            *who, node.state, own, node.counters, details=node.details
         )
-    return found
+    return snapshots
 
 
 ACTIVE_SHARE = 0.7
@@ -589,16 +591,16 @@ class Sampler:
     def heard(self, node: Node, sender: Address, message: Any, data: bytes) -> None:
         """Sample a received message."""
         kind = message.__class__.__name__
-        seen = Sighting(self._now(), node.name, sender, "heard", kind, data)
-        self._store_sighting(seen)
+        sighting = Sighting(self._now(), node.name, sender, "heard", kind, data)
+        self._store_sighting(sighting)
         self._receive_quota -= 1
         if self._receive_quota <= 0:
             self._update_flags()
 
     def lost(self, node: Node, peer: Address, data: bytes, reason: str) -> None:
         if self._is_sampling or self._window_left:
-            seen = Sighting(self._now(), node.name, peer, "lost", "", data, reason)
-            self._store_sighting(seen)
+            sighting = Sighting(self._now(), node.name, peer, "lost", "", data, reason)
+            self._store_sighting(sighting)
 
     def take(self) -> tuple[list[SampledMessage], int, list[Sighting]]:
         """Return the sampled messages, their count, and the observed events.

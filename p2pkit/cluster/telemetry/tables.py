@@ -74,7 +74,7 @@ def _cell_text(cell: Any, names: Mapping[Any, str], nodes: list[str]) -> str:
         case _Value(value):
             return value_text(value, names.get, MAX_TEXT)
         case list() | tuple():
-            return ", ".join(_cell_text(one, names, nodes) for one in cell)
+            return ", ".join(_cell_text(part, names, nodes) for part in cell)
         case None:
             return ""
         case bool():

@@ -126,16 +126,19 @@ def panels(sides: Sequence[Side], narrators: Sequence[Narrator]) -> list[Any]:
     states = list(map(_final_state, sides, narrators))
     routes = {operation and operation.route for operation in operations}
     shows_state = len(routes) == 1 and states[0]["looks"] != states[-1]["looks"]
-    most_bytes = max((it.story.cost.wire_bytes for it in operations if it), default=0)
-    found: list[dict[str, Any]] = []
+    most_bytes = max(
+        (operation.story.cost.wire_bytes for operation in operations if operation),
+        default=0,
+    )
+    side_panels: list[dict[str, Any]] = []
     for operation, state in zip(operations, states, strict=True):
         panel = {"sentence": "No call to draw: these are the nodes in the end."}
         panel |= _cost(operation, most_bytes)
         if operation and operation.route and not shows_state:
-            found.append({**panel, "route": operation.route})
+            side_panels.append({**panel, "route": operation.route})
         else:
-            found.append({**panel, "state": state})
-    return found
+            side_panels.append({**panel, "state": state})
+    return side_panels
 
 
 def _final_state(side: Side, narrator: Narrator) -> dict[str, Any]:

@@ -197,7 +197,7 @@ class ClusterRecorder:
             twin.run.unreported_crashes.clear()
             if journal.fingerprint_of(twin.run) != journal.fingerprint_of(cluster.run):
                 return None
-        start = max((one for one in starts if one < tracer.count), default=0)
+        start = max((step for step in starts if step < tracer.count), default=0)
         return max(start - (tracer.count - len(tracer.steps)), 0)
 
     def start(self) -> None:

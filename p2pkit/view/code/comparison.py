@@ -202,8 +202,8 @@ class Experiment:
         cluster.run.watching.operations.viewers.clear()
         guard.follow(simulation)
         with guard:
-            found = verdicts(cluster)
-        for verdict in found:
+            checks = verdicts(cluster)
+        for verdict in checks:
             count = f"{verdict.exact:,} of {verdict.total:,}"
             text = f"holds ({count})"
             if not verdict:
@@ -339,10 +339,14 @@ class ReplayExperiment(Experiment):
 def changed_defaults(original: type[Any], edited: type[Any]) -> dict[str, list[Any]]:
     """Return both defaults of each setting whose default was edited."""
     old, new = (
-        {one.name: plain_copy(one.default) for one in _settings(kind)}
+        {setting.name: plain_copy(setting.default) for setting in _settings(kind)}
         for kind in (original, edited)
     )
-    return {k: [x, new[k]] for k, x in old.items() if new.get(k, x) != x}
+    return {
+        k: [default, new[k]]
+        for k, default in old.items()
+        if new.get(k, default) != default
+    }
 
 
 def _settings(kind: type[Any]) -> Sequence[FieldInfo]:
@@ -365,7 +369,7 @@ def _call_text(entry: journal.Entry, cluster: Cluster, has_failed: bool) -> str:
     elif not (has_failed or name in ("call_many", "begin", "act")):
         return ""
     parts = [show(arg, max_chars=24) for arg in args]
-    parts += [f"{key}={show(one, max_chars=24)}" for key, one in kwargs.items()]
+    parts += [f"{key}={show(value, max_chars=24)}" for key, value in kwargs.items()]
     return f"{name}({', '.join(parts)})"
 
 
@@ -390,7 +394,9 @@ def _first_line(error: BaseException) -> str:
 def _messages(cluster: Cluster) -> Counter[str]:
     sent = Counter[str]()
     for node in clusters.simulation_of(cluster).nodes.values():
-        sent.update({kind: one.messages for kind, one in node.counters.sent.items()})
+        sent.update(
+            {kind: tally.messages for kind, tally in node.counters.sent.items()}
+        )
     return sent
 
 

@@ -269,8 +269,12 @@ class Comparison:
         for subject in old | new:
             pair = old.get(subject, absent), new.get(subject, absent)
             is_same = pair[0] == pair[1] or (pair[0].ok and pair[1].ok)
-            if not is_same and not (absent in pair and any(one.ok for one in pair)):
-                rows.append([subject, *([one.text, one.ok] for one in pair)])
+            if not is_same and not (
+                absent in pair and any(finding.ok for finding in pair)
+            ):
+                rows.append(
+                    [subject, *([finding.text, finding.ok] for finding in pair)]
+                )
             elif is_same and pair[0].ok and subject not in PHASE_CLAIMS:
                 claims.append(subject)
             elif is_same and not pair[0].ok and pair[0].text != "returns None":
@@ -305,10 +309,10 @@ def _first_effects(chapter: Story) -> str:
 def _defaults_of(kind: type[Any]) -> dict[tuple[str, str], Any]:
     """Return the defaults of a class's parameters, by method and name."""
     return {
-        (method.__name__, name): plain_copy(one.default)
+        (method.__name__, name): plain_copy(parameter.default)
         for method in methods_of(kind)
-        for name, one in inspect.signature(method).parameters.items()
-        if one.default is not one.empty
+        for name, parameter in inspect.signature(method).parameters.items()
+        if parameter.default is not parameter.empty
     }
 
 
@@ -318,7 +322,7 @@ def _values_of(side: Side, listing: Listing) -> dict[str, Any]:
     values = {name: plain_copy(getattr(side.config, name)) for name in fields}
     names = {name for function in listing.functions for name in function.code.co_names}
     for name in sorted(filter(str.isupper, names)):
-        spaces = [one.__globals__ for one in methods_of(side.kind)]
+        spaces = [method.__globals__ for method in methods_of(side.kind)]
         value = next((space[name] for space in spaces if name in space), None)
         value = getattr(side.kind, name, value)
         if isinstance(value, (int, float, str, bytes)):

@@ -53,16 +53,20 @@ def as_defined(kind: type[Any]) -> type[Any]:
     if not cells:
         return kind
     notebook = next(iter(cells.values()))
-    namespace = notebook | {x.__name__: x for x in (kind.Config, *kind.__mro__[1:])}
+    namespace = notebook | {
+        base.__name__: base for base in (kind.Config, *kind.__mro__[1:])
+    }
     namespace[_RESTORED] = set()
     with suppress(Exception):  # the cells may need names that are gone
         for cell in cells:
             _run_definitions(cell, namespace)
         twin: type[Any] = namespace[kind.__name__]
-        # A message from yet another cell that ran again may have come with more edits.
+        # If a message's own cell has run again, that cell may contain further edits.
         uses_newer_cell = any(
-            namespace.get(one.__name__) is notebook.get(one.__name__, one) is not one
-            for one in getattr(kind.codec, "types", ())
+            namespace.get(message.__name__)
+            is notebook.get(message.__name__, message)
+            is not message
+            for message in getattr(kind.codec, "types", ())
         )
         is_new = kind.__name__ in namespace[_RESTORED]
         if is_new and _places(twin) == _places(kind) and not uses_newer_cell:
@@ -80,13 +84,15 @@ def shared_names(original: type[Any], edited: type[Any]) -> list[str]:
 
 
 def _notebook_values(kind: type[Any]) -> Iterator[tuple[str, Any]]:
-    """Yield the globals that methods read, but imports, classes and restored ones."""
+    """Yield globals that methods read, except imports, classes and restored ones."""
     for method in methods_of(kind):
         namespace = method.__globals__
         if method.__code__.co_filename == namespace.get("__file__"):
             continue
         steps = (
-            x for one in nested_code(method.__code__) for x in dis.get_instructions(one)
+            step
+            for code in nested_code(method.__code__)
+            for step in dis.get_instructions(code)
         )
         for name in (step.argval for step in steps if step.opname == "LOAD_GLOBAL"):
             value = namespace.get(name)
@@ -99,7 +105,7 @@ def _notebook_values(kind: type[Any]) -> Iterator[tuple[str, Any]]:
 
 def _replaced_cells(kind: type[Any]) -> dict[str, dict[str, Any]]:
     """Return the namespace of each cell with methods, if a class was replaced."""
-    classes = {one.__name__: one for one in reversed(kind.__mro__)}
+    classes = {base.__name__: base for base in reversed(kind.__mro__)}
     cells = {}
     is_replaced = False
     for method in methods_of(kind):
@@ -125,7 +131,7 @@ def _run_definitions(cell: str, namespace: dict[str, Any]) -> None:
             names = set()
         else:
             continue
-        if all(_is_pure(one, namespace) for one in _called(statement)):
+        if all(_is_pure(callee, namespace) for callee in _called(statement)):
             # With postponed annotations, fields would get the newer cell's types.
             code = compile(ast.Module([statement], []), cell, "exec", dont_inherit=True)
             exec(code, namespace)
@@ -135,20 +141,22 @@ def _run_definitions(cell: str, namespace: dict[str, Any]) -> None:
 def _constants(body: list[ast.stmt]) -> list[ast.stmt]:
     """Return the assignments that definitions read, if nothing else changes them."""
     assignments = list(filter(_assigns_constant, body))
-    definitions = [one for one in body if isinstance(one, _DEFINITIONS)]
+    definitions = [
+        statement for statement in body if isinstance(statement, _DEFINITIONS)
+    ]
     changed = {
         name
-        for one in body
-        if one not in assignments and one not in definitions
-        for name in _stored(one) | _accessed(one)
+        for statement in body
+        if statement not in assignments and statement not in definitions
+        for name in _stored(statement) | _accessed(statement)
     }
     read = _names(definitions)
-    found = []
+    constants = []
     for assignment in reversed(assignments):
         if _stored(assignment) & read and not _stored(assignment) & changed:
-            found.append(assignment)
+            constants.append(assignment)
             read |= _names([assignment])
-    return found
+    return constants
 
 
 def _assigns_constant(statement: ast.stmt) -> bool:
@@ -210,16 +218,16 @@ def _names(trees: Iterable[ast.AST]) -> set[str]:
 
 
 def _stored(tree: ast.AST) -> set[str]:
-    names = (one for one in ast.walk(tree) if isinstance(one, ast.Name))
+    names = (node for node in ast.walk(tree) if isinstance(node, ast.Name))
     return {name.id for name in names if isinstance(name.ctx, ast.Store)}
 
 
 def _accessed(tree: ast.AST) -> set[str]:
     """Return the names whose attributes or items are used, as in ``table.add(1)``."""
     kinds = ast.Attribute, ast.Subscript
-    return _names(one.value for one in ast.walk(tree) if isinstance(one, kinds))
+    return _names(node.value for node in ast.walk(tree) if isinstance(node, kinds))
 
 
 def _places(kind: type[Any]) -> list[tuple[str, int]]:
-    codes = (one.__code__ for one in methods_of(kind))
+    codes = (method.__code__ for method in methods_of(kind))
     return [(code.co_filename, code.co_firstlineno) for code in codes]

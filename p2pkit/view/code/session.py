@@ -65,18 +65,20 @@ class CodeSession:
                 self._on_change()
                 return
             latest = list(tracer.steps)[known - tracer.count :]
-            steps = [[self._narrator.step(one)] for one in latest]
-            told = chapter["steps"] + steps
-            dropped = len(told) - len(tracer.steps)
-            told[dropped][0] |= merged_looks(step for [step] in told[: dropped + 1])
-            chapter["steps"] = told[dropped:]
+            steps = [[self._narrator.step(step)] for step in latest]
+            all_steps = chapter["steps"] + steps
+            dropped = len(all_steps) - len(tracer.steps)
+            all_steps[dropped][0] |= merged_looks(
+                step for [step] in all_steps[: dropped + 1]
+            )
+            chapter["steps"] = all_steps[dropped:]
             chapter["first"] = tracer.count - len(tracer.steps)
             message = {"type": "steps", "after": known, "steps": steps}
             message["is_cut_off"] = chapter["is_cut_off"] = not tracer.remaining
             if len(self._narrator.listing.rows) > rows:
                 message["source"] = self._narrator.source()
                 self.story["sides"][0] |= self._narrator.source()
-            calls = [i for i, [x] in enumerate(chapter["steps"]) if x["is_call"]]
+            calls = [i for i, [step] in enumerate(chapter["steps"]) if step["is_call"]]
             self.story["opens"] = [0, max(calls, default=0)]
             self.broadcast_text(encode_json(message))
 

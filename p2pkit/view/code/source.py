@@ -49,7 +49,7 @@ class Function(NamedTuple):
 
 def methods_of(kind: type[Any]) -> list[FunctionType]:
     """Return the methods of a protocol's classes, those of the base class first."""
-    found = []
+    methods = []
     left_out = ("p2pkit.core.", *getattr(kind, "_given_packages", ()))  # a lab's bases
     for base in reversed(kind.__mro__):
         package = base.__module__.partition(".")[0]
@@ -64,16 +64,16 @@ def methods_of(kind: type[Any]) -> list[FunctionType]:
                 isinstance(function, FunctionType)
                 and function.__name__ != "__annotate__"
             ):
-                found.append(inspect.unwrap(function))
-    return [one for one in found if isinstance(one, FunctionType)]
+                methods.append(inspect.unwrap(function))
+    return [method for method in methods if isinstance(method, FunctionType)]
 
 
 def require_source(kind: type[Any]) -> None:
     """Raise `LocalProtocolError` unless the source of a class's methods can be read."""
     methods = [
-        one
-        for one in methods_of(kind)
-        if one.__name__ != "<lambda>" and one.__code__.co_filename != "<string>"
+        method
+        for method in methods_of(kind)
+        if method.__name__ != "<lambda>" and method.__code__.co_filename != "<string>"
     ]
     for method in methods:
         if _is_outdated(method):
@@ -82,7 +82,7 @@ def require_source(kind: type[Any]) -> None:
                 "imported: import it again, and keep an original in a file of its own"
             )
             raise LocalProtocolError(reason)
-    missing = [one for one in methods if _read(one.__code__) is None]
+    missing = [method for method in methods if _read(method.__code__) is None]
     if missing or not methods:
         name = missing[0].__qualname__ if missing else kind.__name__
         reason = (
@@ -94,11 +94,13 @@ def require_source(kind: type[Any]) -> None:
 
 def require_own_messages(kind: type[Any]) -> None:
     """Raise `LocalProtocolError` if a later cell has replaced a class's messages."""
-    messages = {one.__name__: one for one in getattr(kind.codec, "types", ())}
-    for method in {one.__name__: one for one in methods_of(kind)}.values():
+    messages = {
+        message.__name__: message for message in getattr(kind.codec, "types", ())
+    }
+    for method in {method.__name__: method for method in methods_of(kind)}.values():
         for name in sorted(messages.keys() & method.__code__.co_names):
-            found = method.__globals__.get(name)
-            if isinstance(found, type) and not issubclass(found, messages[name]):
+            current = method.__globals__.get(name)
+            if isinstance(current, type) and not issubclass(current, messages[name]):
                 reason = (
                     f"cannot run this {kind.__name__}, as a later cell has defined its "
                     f"message {name} again: run the cells of the class again, and take "
@@ -153,8 +155,10 @@ class Listing:
         self._index: dict[Line, int] = {}
         methods = methods_of(kind)
         latest = {method.__name__: method for method in methods}
-        self.methods = {name: one.__code__ for name, one in latest.items()}
-        self.add(x.__code__ for x in methods if x is latest[x.__name__])
+        self.methods = {name: method.__code__ for name, method in latest.items()}
+        self.add(
+            method.__code__ for method in methods if method is latest[method.__name__]
+        )
 
     def add(self, functions: Iterable[CodeType]) -> None:
         """Append those functions that are not yet listed, nor inside a listed one."""
@@ -276,11 +280,13 @@ def _pairs(
 
 def _by_name(listing: Listing) -> dict[str, Function]:
     """Return the class's methods by ``.name``, and the other functions by title."""
-    found = {}
+    functions = {}
     for function in listing.functions:
         is_method = listing.methods.get(function.code.co_name) is function.code
-        found[f".{function.code.co_name}" if is_method else function.title] = function
-    return found
+        functions[f".{function.code.co_name}" if is_method else function.title] = (
+            function
+        )
+    return functions
 
 
 def _parse(lines: list[str]) -> ast.FunctionDef | ast.AsyncFunctionDef | None:
@@ -307,4 +313,6 @@ def _syntax(lines: list[str]) -> object:
     if (tree := _parse(lines)) is None:
         return lines
     has_docstring = ast.get_docstring(tree) is not None
-    return _head(lines), [ast.dump(one) for one in tree.body[has_docstring:]]
+    return _head(lines), [
+        ast.dump(statement) for statement in tree.body[has_docstring:]
+    ]

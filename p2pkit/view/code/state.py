@@ -175,7 +175,7 @@ def _given_fields(message: Request | Reply) -> tuple[str, ...]:
 
 @lru_cache(maxsize=4096)
 def _record_class(name: str, fields: tuple[str, ...]) -> type[_Record]:
-    members = {one: property(itemgetter(index)) for index, one in enumerate(fields)}
+    members = {field: property(itemgetter(index)) for index, field in enumerate(fields)}
     return type(name, (_Record,), {**members, "_fields": fields, "__slots__": ()})
 
 

@@ -90,7 +90,7 @@ class CodeStill:
         steps = chapter["steps"][index + 1 : index + 1 + MAX_LISTED_STEPS]
         if len(self._story["sides"]) > 1 or not steps:
             return ""
-        items = "".join(f"<li>{escape(_sentence(one))}</li>" for [one] in steps)
+        items = "".join(f"<li>{escape(_sentence(step))}</li>" for [step] in steps)
         summary = "The next steps (run this cell to see their lines)"
         return f"<details><summary>{summary}</summary><ol>{items}</ol></details>"
 

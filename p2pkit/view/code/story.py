@@ -75,7 +75,7 @@ class Narrator:
             "node": self._name(step.node),
             "sender": step.cause.peer and self._name(step.cause.peer),
             "targets": list(dict.fromkeys(map(self._name, sends))),
-            "dead": [self._name(one) for one in step.dead],
+            "dead": [self._name(node) for node in step.dead],
             "is_call": is_call(step, self.run.tracer.kind),
             "text": escape_controls(step.text or self._cause_text(step)),
             "effects": self._effect_lines(step, other),
@@ -117,7 +117,7 @@ class Narrator:
             differing.append(other is not None and effect not in unmatched)
             if effect in unmatched:
                 unmatched.remove(effect)
-        lookalikes = {self._effect_text(one, VALUE_CHARS) for one in unmatched}
+        lookalikes = {self._effect_text(effect, VALUE_CHARS) for effect in unmatched}
         lines: list[list[Any]] = []
         previous = None
         for effect, differs in zip(step.effects, differing, strict=True):
@@ -131,7 +131,7 @@ class Narrator:
             else:
                 lines.append([effect.kind, escape_controls(text), differs])
             previous = effect.kind, effect.value, differs
-        lines.sort(key=lambda one: one[0] == "event")  # which only observers see
+        lines.sort(key=lambda line: line[0] == "event")  # last: only observers see them
         return _shortened(lines, step)
 
     def _effect_text(self, effect: Effect, max_chars: int) -> str:
@@ -165,9 +165,9 @@ def is_call(step: Step, kind: type[Any]) -> bool:
 
 
 def _shortened(lines: list[list[Any]], step: Step) -> list[list[Any]]:
-    """Return at most `MAX_EFFECT_LINES`, those that differ or crash before others."""
-    ranked = sorted(lines, key=lambda one: (one[0] != "crash", not one[2]))
-    kept = {id(one) for one in ranked[:MAX_EFFECT_LINES]}
+    """Return at most `MAX_EFFECT_LINES` lines, preferring crashes and differences."""
+    ranked = sorted(lines, key=lambda line: (line[0] != "crash", not line[2]))
+    kept = {id(line) for line in ranked[:MAX_EFFECT_LINES]}
     shown = [line for line in lines if id(line) in kept]
     if more := len(lines) - len(shown) + step.omitted_effects:
         return [*shown, ["note", f"and {more:,} more", False]]
@@ -188,7 +188,7 @@ def _fitted(names: Iterable[str], given: Any) -> dict[str, Position]:
     names = list(names)
     if not all(name in given for name in names):
         angles = {name: tau * index / len(names) for index, name in enumerate(names)}
-        given = {name: (sin(one), -cos(one)) for name, one in angles.items()}
+        given = {name: (sin(angle), -cos(angle)) for name, angle in angles.items()}
 
     def scaled(axis: int) -> list[float]:
         values = [float(given[name][axis]) for name in names]

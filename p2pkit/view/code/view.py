@@ -45,10 +45,14 @@ def watch_code(
     others: Mapping[str, Any],
 ) -> CodeView:
     """Return the view for `watch`; `others` are arguments that do not apply to it."""
-    if given := [
-        name for name, x in others.items() if x is not None and x is not False
+    if inapplicable := [
+        name
+        for name, value in others.items()
+        if value is not None and value is not False
     ]:
-        reason = f"{given[0]}= does not apply with code= or original=: leave it out"
+        reason = (
+            f"{inapplicable[0]}= does not apply with code= or original=: leave it out"
+        )
         raise LocalProtocolError(reason)
     form = resolve_where(where)
     if original is not None:
@@ -108,18 +112,18 @@ def _comparison(
 
 
 def _finished(shown: Any) -> Story:
-    found = getattr(shown, "counterexample", shown)
-    if found is None:
+    source = getattr(shown, "counterexample", shown)
+    if source is None:
         reason = "this search found no counterexample, so it has no lines to show"
         raise LocalProtocolError(reason)
-    found = found.playback() if hasattr(found, "playback") else found
-    if not hasattr(found, "_code_run"):
+    source = source.playback() if hasattr(source, "playback") else source
+    if not hasattr(source, "_code_run"):
         reason = (
             f"cannot show the lines of {shown!r:.60}: pass a cluster in virtual time, "
             "a class, a finished run or a counterexample"
         )
         raise LocalProtocolError(reason)
-    run = found._code_run()
+    run = source._code_run()
     require_source(run.tracer.kind)
     return story_of(Narrator(run))
 

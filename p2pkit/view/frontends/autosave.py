@@ -63,10 +63,10 @@ def log_work(notebook: Path, *new: str) -> list[str]:
         saved = notebook.read_text("utf-8", "replace") if notebook.exists() else ""
         logged = log.read_text("utf-8", "replace").split() if log.exists() else []
         carried = re.findall(r'<div data-work=\\"([\w%./~-]+)', saved)
-        new = (*(one for one in carried if one not in logged), *new)
+        new = (*(record for record in carried if record not in logged), *new)
         if new:
             with log.open("a", encoding="utf-8") as file:
-                file.write("".join(f"\n{one}" for one in new))
+                file.write("".join(f"\n{record}" for record in new))
     except OSError as error:
         reason = f"cannot keep guesses in {log}: {error}; save the notebook instead"
         logging.getLogger("p2pkit").warning(reason)

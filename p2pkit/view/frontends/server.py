@@ -224,12 +224,12 @@ class Page(Closing):
             return "This page needs its whole address, including the token."
         host = request.headers.get("host", "")
         if not is_loopback(host):
-            at = self.port
+            port = self.port
             return (
                 "This page opens under a name of your own machine alone, such as "
                 f"localhost, and not under {host[:80]}. Forward its port, as with ssh "
-                f"-L {at}:{HOST}:{at}, and open http://localhost:{at}/ with the same "
-                "token; or watch the cluster in a notebook's cell."
+                f"-L {port}:{HOST}:{port}, and open http://localhost:{port}/ with the "
+                "same token; or watch the cluster in a notebook's cell."
             )
         origin = request.headers.get("origin")
         # Behind a forwarder that renames the host, rely on the browser's own header.

@@ -146,12 +146,14 @@ def key_position(
     if name == "prefix-tree":
         return prefix_position(graph, key)
     if name in ID_LAYOUTS and len(graph):
-        axis = IdAxis({id_fraction(graph, one): where[one] for one in graph})
+        axis = IdAxis({id_fraction(graph, node): where[node] for node in graph})
         return axis.point(key / (1 << id_bits(graph)), -0.16 if axis.is_ring else 0.1)
     if name == "id-circle":
         turn = key / (1 << id_bits(graph))
     elif name == "circle" and len(graph):
-        there = sorted((id_of(graph, x), angle_in_turns(where[x])) for x in graph)
+        there = sorted(
+            (id_of(graph, node), angle_in_turns(where[node])) for node in graph
+        )
         turn = _gap_midpoint(there, bisect_left(there, (key, -1.0)))
     else:
         return None
@@ -188,7 +190,7 @@ def id_ring(graph: Overlay) -> Positions:
     is_small = count <= MAX_LARGE_NODES
     gap = min(0.07, 0.92 / count) if is_small else min(0.03, 0.7 / count)
     gaps = [gap] * len(there)
-    turns = spread_on_circle([at for at, _ in there], gaps) if there else []
+    turns = spread_on_circle([fraction for fraction, _ in there], gaps) if there else []
     pairs = zip(there, turns or (), strict=True)
     return {name: on_circle(turn) for (_, name), turn in pairs}
 
@@ -233,7 +235,7 @@ class IdAxis:
 
     def __init__(self, where: Mapping[float, Position]) -> None:
         self.ids = sorted(where)
-        points = [where[at] for at in self.ids]
+        points = [where[fraction] for fraction in self.ids]
         turns = [angle_in_turns(point) for point in points]
         stops = [turns[0] + (turn - turns[0]) % 1 for turn in turns]
         is_round = all(abs(hypot(*point) - 1) < 0.01 for point in points)
@@ -272,11 +274,11 @@ def tree(graph: Overlay) -> Positions:
 
 def _fill_layers(where: Positions) -> Positions:
     """Space the nodes of each layer evenly over the whole width, in their order."""
-    found = {}
+    positions = {}
     for name, (x, y) in where.items():
         row = sorted(across for across, down in where.values() if down == y)
-        found[name] = (2 * row.index(x) + 1) / len(row) - 1, y
-    return found
+        positions[name] = (2 * row.index(x) + 1) / len(row) - 1, y
+    return positions
 
 
 def radial(graph: Overlay) -> Positions:
@@ -334,8 +336,8 @@ def force(graph: Overlay) -> Positions:
     from p2pkit.view.model.forces import force_layout
 
     names = sorted(graph, key=natural_key)
-    found = force_layout(len(names), edge_indices(graph, names))
-    return dict(zip(names, map(round_point, found), strict=True))
+    points = force_layout(len(names), edge_indices(graph, names))
+    return dict(zip(names, map(round_point, points), strict=True))
 
 
 def evened_out(where: Positions) -> Positions:
@@ -517,7 +519,9 @@ class Layouter:
     def _arrange(self, graph: Overlay) -> Positions:
         before = self.places
         if self._pinned:
-            self.places = {x: self._pinned[x] for x in graph if x in self._pinned}
+            self.places = {
+                node: self._pinned[node] for node in graph if node in self._pinned
+            }
             self._add_nodes(graph, [name for name in graph if name not in self.places])
         else:
             name = self._requested or choose_layout(graph)
@@ -528,14 +532,20 @@ class Layouter:
                 self.places = evened_out(self.places)
             self.layout = name if self._requested or graph.edges else None
         self._last_layout_size = len(graph)
-        return {name: at for name, at in self.places.items() if before.get(name) != at}
+        return {
+            name: position
+            for name, position in self.places.items()
+            if before.get(name) != position
+        }
 
     def _add_nodes(self, graph: Overlay, newcomers: list[str]) -> Positions:
-        found = {name: self._pinned[name] for name in newcomers if name in self._pinned}
-        if rest := [name for name in newcomers if name not in found]:
-            found |= self._new_positions(graph, rest)
-        self.places |= found
-        return found
+        positions = {
+            name: self._pinned[name] for name in newcomers if name in self._pinned
+        }
+        if rest := [name for name in newcomers if name not in positions]:
+            positions |= self._new_positions(graph, rest)
+        self.places |= positions
+        return positions
 
     def _new_positions(self, graph: Overlay, newcomers: list[str]) -> Positions:
         """Return positions for new nodes that suit the current layout."""
@@ -585,13 +595,13 @@ def insert_on_circle(
     the positions of the existing nodes.
     """
     there = sorted((key(name), angle_in_turns(place)) for name, place in places.items())
-    found = {}
+    positions = {}
     for name in sorted(names, key=key):
-        at = bisect_left(there, (key(name), 0.0))
-        turn = _gap_midpoint(there, at)
-        there.insert(at, (key(name), turn))
-        found[name] = on_circle(turn)
-    return found
+        index = bisect_left(there, (key(name), 0.0))
+        turn = _gap_midpoint(there, index)
+        there.insert(index, (key(name), turn))
+        positions[name] = on_circle(turn)
+    return positions
 
 
 def _gap_midpoint(there: list[tuple[Any, float]], at: int) -> float:
@@ -694,7 +704,7 @@ def prefix_branches(graph: Overlay) -> tuple[tuple[Position, Position], ...]:
         return ()
     depths = prefix_depths(ids, bits)
     spot = _tree_coordinates(len(ids), max(depths))
-    found = []
+    branches = []
     parts: list[tuple[int, int, Position | None]] = [(0, len(ids), None)]
     while parts:
         first, end, above = parts.pop()
@@ -708,8 +718,8 @@ def prefix_branches(graph: Overlay) -> tuple[tuple[Position, Position], ...]:
             split = bisect_left(ids, ids[end - 1] >> shift << shift)
             parts += [(first, split, fork), (split, end, fork)]
         if above is not None:
-            found.append((above, spot(across, depth)))
-    return tuple(found)
+            branches.append((above, spot(across, depth)))
+    return tuple(branches)
 
 
 def id_tree_branches(graph: Overlay) -> tuple[tuple[Position, Position], ...]:
@@ -847,7 +857,9 @@ def _tree_positions(graph: Overlay) -> tuple[dict[str, float], dict[str, int]]:
     depths: dict[str, int] = {}
     columns = itertools.count()
     parts = nx.connected_components(links)
-    for part in sorted(parts, key=lambda one: (-len(one), min(map(natural_key, one)))):
+    for part in sorted(
+        parts, key=lambda component: (-len(component), min(map(natural_key, component)))
+    ):
         root = graph_center(links.subgraph(part))
         spanning, below_root = _spanning_tree(links, root)
         depths |= below_root
@@ -891,8 +903,8 @@ def overlay_of(shown: Any, is_bare: bool = False) -> Overlay:
         bits = getattr(getattr(shown, "config", None), "id_bits", None)
         graph.graph.update({} if bits is None else {"id_bits": int(bits)})
         return graph
-    found: Overlay = shown.graph() if callable(shown.graph) else shown
-    return found
+    overlay: Overlay = shown.graph() if callable(shown.graph) else shown
+    return overlay
 
 
 def _snapshot_graph(snapshot: Snapshot) -> Overlay:
@@ -901,10 +913,10 @@ def _snapshot_graph(snapshot: Snapshot) -> Overlay:
         sent = node.counters.sent.values()
         received = node.counters.received.values()
         graph.nodes[node.name]["quantities"] = {
-            "sent": sum(one.messages for one in sent),
-            "received": sum(one.messages for one in received),
-            "sent_bytes": sum(one.payload_bytes for one in sent),
-            "received_bytes": sum(one.payload_bytes for one in received),
+            "sent": sum(tally.messages for tally in sent),
+            "received": sum(tally.messages for tally in received),
+            "sent_bytes": sum(tally.payload_bytes for tally in sent),
+            "received_bytes": sum(tally.payload_bytes for tally in received),
         }
     return graph
 
@@ -959,5 +971,5 @@ def edge_indices(graph: Overlay, names: list[str]) -> Pairs:
 
     number = {name: i for i, name in enumerate(names)}
     ends = ((number[a], number[b]) for a, b in graph.edges if a != b)
-    pairs = {(min(end), max(end)) for end in ends}
+    pairs = {(min(pair), max(pair)) for pair in ends}
     return np.array(sorted(pairs), np.int64).reshape(-1, 2).T

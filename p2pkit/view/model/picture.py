@@ -390,9 +390,11 @@ def _viewer_of(scene: Scene | None, path: Sequence[Line]) -> str | None:
 
 
 def _own_positions(graph: Overlay, scene: Scene) -> dict[str, Position]:
-    found = {name: x.position for name, x in scene.looks.items() if x.position}
-    reach = 1.1 * max(abs(part) for place in found.values() for part in place) or 1
-    scaled = {name: (x / reach, y / reach) for name, (x, y) in found.items()}
+    positions = {
+        name: look.position for name, look in scene.looks.items() if look.position
+    }
+    reach = 1.1 * max(abs(part) for place in positions.values() for part in place) or 1
+    scaled = {name: (x / reach, y / reach) for name, (x, y) in positions.items()}
     return places(graph, "circle") | scaled
 
 
@@ -533,12 +535,12 @@ def _shapes(graph: Overlay) -> tuple[dict[str, str], tuple[Swatch, ...]]:
     alive = [data for _, data in graph.nodes.data() if data.get("state") == "alive"]
     # Reserve the dot for alive nodes without a role, if there are any.
     free = ROLE_SHAPES if all(node.get("role") for node in alive) else ROLE_SHAPES[1:]
-    found = {data.get("role", "") for _, data in graph.nodes.data()}
-    roles = sorted(found - {"", ATTACKER})
-    left = [one for one in free if one != "star" or ATTACKER not in found]
+    present = {data.get("role", "") for _, data in graph.nodes.data()}
+    roles = sorted(present - {"", ATTACKER})
+    left = [shape for shape in free if shape != "star" or ATTACKER not in present]
     looks = {role: left[i % len(left)] for i, role in enumerate(roles)}
     legend = tuple(Swatch(looks[role], STATE_COLORS["alive"], role) for role in roles)
-    if ATTACKER in found:
+    if ATTACKER in present:
         looks[ATTACKER] = "star"
         legend += (Swatch("star", ATTACKER_COLOR, ATTACKER),)
     shapes = {}
@@ -560,9 +562,9 @@ def _fill_colors(
     """Return each node's color, and the legend that explains them."""
     if color_by != "state":
         values, label = measure_nodes(graph, color_by)
-        found = {name: ramp_color(share) for name, share in normalize(values).items()}
+        colors = {name: ramp_color(share) for name, share in normalize(values).items()}
         ramp = Swatch("ramp", ",".join(COLOR_RAMP), _range_label(values, label))
-        return {name: found.get(name, "#ffffff") for name in graph}, (ramp,)
+        return {name: colors.get(name, "#ffffff") for name in graph}, (ramp,)
     states = {name: data.get("state", "alive") for name, data in graph.nodes.items()}
     marks = {"foreign": "square", "dead": "ghost", "paused": "diamond"}
     used = [state for state in STATE_COLORS if state in states.values()]
@@ -572,11 +574,13 @@ def _fill_colors(
     usual = STATE_COLORS["alive"]
     fills = {name: STATE_COLORS.get(state, usual) for name, state in states.items()}
     if tips := graph.graph.get("tips"):  # blockchain: color alive nodes by their tip
-        tips = {name: x for name, x in tips.items() if states.get(name) == "alive"}
-        fills |= {name: block_color(one.number) for name, one in tips.items()}
-        legend = tuple(one for one in legend if one.color in fills.values()) + tuple(
-            Swatch("dot", block_color(one.number), f"tip at height {one.height}")
-            for one in dict.fromkeys(tips.values())
+        tips = {name: tip for name, tip in tips.items() if states.get(name) == "alive"}
+        fills |= {name: block_color(tip.number) for name, tip in tips.items()}
+        legend = tuple(
+            swatch for swatch in legend if swatch.color in fills.values()
+        ) + tuple(
+            Swatch("dot", block_color(tip.number), f"tip at height {tip.height}")
+            for tip in dict.fromkeys(tips.values())
         )
     return fills, legend
 
@@ -674,7 +678,7 @@ def _declared_color(scene: Scene, kind: str) -> str:
     styles = scene.legend.edges
     if styles[kind] != "selected":
         return HUES.get(styles[kind], EDGE_COLOR)
-    first = next(style for style in styles if styles[style] == "selected")
+    first = next(other for other in styles if styles[other] == "selected")
     return HUES["blue" if kind == first else "gray"]
 
 

@@ -131,28 +131,28 @@ def _blocks(scene: Scene) -> Plot | None:
         return None
     highest = max(block.height for block in scene.blocks.values())
     first = max(1, highest + 1 - (PLOT_RIGHT - PLOT_LEFT) // BLOCK_STEP)
-    at = {
+    centers = {
         key: (
-            PLOT_LEFT + 13 + BLOCK_STEP * (x.height - first),
-            LANE_STEP * (x.lane + 1),
+            PLOT_LEFT + 13 + BLOCK_STEP * (block.height - first),
+            LANE_STEP * (block.lane + 1),
         )
-        for key, x in scene.blocks.items()
-        if x.height >= first
+        for key, block in scene.blocks.items()
+        if block.height >= first
     }
     living = (name for name in scene.tips if scene.nodes[name].state != "dead")
     followers = Counter(scene.tips[name] for name in living)
-    heights = {scene.blocks[key].height: x for key, (x, _) in at.items()}
+    heights = {scene.blocks[key].height: x for key, (x, _) in centers.items()}
     parts = [small_text(str(height), x, 4) for height, x in heights.items()]
-    for key, (x, y) in at.items():
+    for key, (x, y) in centers.items():
         block = scene.blocks[key]
-        if block.parent in at:
-            parent_x, parent_y = at[block.parent]
+        if block.parent in centers:
+            parent_x, parent_y = centers[block.parent]
             parts.append(polyline([(parent_x + 13, parent_y), (x - 13, y)], MUTED, 1.5))
         color = block_color(block.number)
         parts.append(box(x - 13, y - 10, 26, 20, color))
         if followers[key]:
             parts.append(text_on(color, str(followers[key]), x, y))
-    bottom = max((y for _, y in at.values()), default=0) + 10
+    bottom = max((y for _, y in centers.values()), default=0) + 10
     return Plot(
         "Blocks by height; a tip counts the nodes that follow it", parts, bottom
     )

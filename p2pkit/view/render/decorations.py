@@ -177,7 +177,7 @@ def _span(
 ) -> list[Position]:
     """Return points along a part of the id space."""
     ids = (first + length * i / 48.001 for i in range(49))
-    return [drawing.point(axis.point(one, inset)) for one in ids]
+    return [drawing.point(axis.point(fraction, inset)) for fraction in ids]
 
 
 def _ring(drawing: Drawing, scene: Scene, axis: IdAxis) -> Iterator[str]:
@@ -251,21 +251,28 @@ def _keys(drawing: Drawing, scene: Scene, axis: IdAxis) -> Iterator[str]:
             holders.setdefault(key, []).append(look.at)
     is_ring = drawing.picture.layout == "id-ring"
     labels: dict[Position, str] = {}
-    for lane, ((at, label, color), ids) in enumerate(sorted(holders.items())):
+    for lane, ((key_id, label, color), ids) in enumerate(sorted(holders.items())):
         inset = 0.14 + 0.04 * (lane % 3)
         hue = look_color(scene, color) or INK
-        offsets = [(x - at + 0.2) % 1 - 0.2 if is_ring else x - at for x in ids]
+        offsets = [
+            (holder_id - key_id + 0.2) % 1 - 0.2 if is_ring else holder_id - key_id
+            for holder_id in ids
+        ]
         low, high = min(0, *offsets), max(0, *offsets)
-        yield polyline(_span(drawing, axis, at + low, high - low, inset), hue, 2)
-        for one in ids:
+        yield polyline(_span(drawing, axis, key_id + low, high - low, inset), hue, 2)
+        for holder_id in ids:
             ends = (0 if is_ring else inset - 0.02, inset)
-            yield polyline([drawing.point(axis.point(one, x)) for x in ends], hue, 2)
-        x, y = drawing.point(axis.point(at, inset))
+            yield polyline(
+                [drawing.point(axis.point(holder_id, depth)) for depth in ends], hue, 2
+            )
+        x, y = drawing.point(axis.point(key_id, inset))
         diamond = [(x - 7, y), (x, y - 7), (x + 7, y), (x, y + 7)]
         yield polyline(diamond, hue, 0, f'fill="{hue}"')
         if label:
             step = 0.12 if is_ring else 0.05
-            spots = [drawing.point(axis.point(at, inset + i * step)) for i in (1, 2, 3)]
+            spots = [
+                drawing.point(axis.point(key_id, inset + i * step)) for i in (1, 2, 3)
+            ]
             spot = _clearest(spots, labels)
             labels[spot] = pill(label, *spot, hue)
     yield from labels.values()

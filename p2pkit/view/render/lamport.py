@@ -76,11 +76,11 @@ def space_time(
     codec = codec or getattr(what, "codec", None)
     notes = notes or getattr(what, "notes", ())
     arrows = arrows_of(what, trace, named or {}, codec)
-    seen = len(arrows)
+    total = len(arrows)
     if between is not None:
         first_s, last_s = between
         arrows = [arrow for arrow in arrows if first_s <= arrow.at_s <= last_s]
-    omitted = seen - len(arrows) + getattr(what, "let_go", 0)
+    omitted = total - len(arrows) + getattr(what, "let_go", 0)
     return SpaceTime(Chart(arrows, nodes, limit, notes, omitted))
 
 
@@ -159,11 +159,11 @@ def arrows_of(
     flights = getattr(what, "flights", what)
     is_list = isinstance(flights, (list, tuple))
     if is_list and all(isinstance(flight, MessageTransit) for flight in flights):
-        found = [_message_arrow(flight, codec) for flight in flights]
+        arrows = [_message_arrow(flight, codec) for flight in flights]
     elif isinstance(what, Record) and isinstance(what.event, Finished):
-        found = _step_arrows(what.event, what.node, named)
+        arrows = _step_arrows(what.event, what.node, named)
     else:
-        found = [
+        arrows = [
             Arrow(
                 hop.at_s,
                 hop.at_s + hop.took_s,
@@ -175,7 +175,7 @@ def arrows_of(
             )
             for hop in hops_of(what, trace, named)
         ]
-    return sorted(found, key=lambda one: one.at_s)
+    return sorted(arrows, key=lambda arrow: arrow.at_s)
 
 
 def _message_arrow(flight: MessageTransit, codec: Codec | None) -> Arrow:
@@ -197,7 +197,7 @@ def _step_arrows(
     finished: Finished, asker: str, named: Mapping[Any, str]
 ) -> list[Arrow]:
     """Return request and response arrows per lookup step; arrivals are estimated."""
-    found = []
+    arrows = []
     guess = "When the question arrived is not known: half-way is assumed."
     for step in finished.steps:
         peer = name_of(step.peer, named)
@@ -205,12 +205,14 @@ def _step_arrows(
         ways = (asker, peer, finished.verb)
         if step.outcome != ANSWERED:
             lost = "" if step.outcome == UNANSWERED else "no answer"
-            found.append(Arrow(step.asked_s, None, *ways, lost, step.outcome))
+            arrows.append(Arrow(step.asked_s, None, *ways, lost, step.outcome))
             continue
-        found.append(Arrow(step.asked_s, half_s, *ways, "", f"hop {step.hop}. {guess}"))
+        arrows.append(
+            Arrow(step.asked_s, half_s, *ways, "", f"hop {step.hop}. {guess}")
+        )
         back = f"named {len(step.returned)} contacts"
-        found.append(Arrow(half_s, step.ended_s, peer, asker, ANSWER, "", back))
-    return found
+        arrows.append(Arrow(half_s, step.ended_s, peer, asker, ANSWER, "", back))
+    return arrows
 
 
 def choose_arrows(
@@ -225,32 +227,42 @@ def choose_arrows(
     all_nodes = _by_first_appearance(arrows)
     lanes = list(nodes) if nodes is not None else all_nodes
     if len(lanes) > MAX_LANES:
-        busy = Counter(one for arrow in arrows for one in (arrow.source, arrow.target))
+        busy = Counter(
+            name for arrow in arrows for name in (arrow.source, arrow.target)
+        )
         best = sorted(lanes, key=lambda name: (-busy[name], natural_key(name)))
         kept = set(best[:MAX_LANES])
         lanes = [name for name in lanes if name in kept]
     shown = set(lanes)
-    between = [one for one in arrows if one.source in shown and one.target in shown]
+    between = [
+        arrow for arrow in arrows if arrow.source in shown and arrow.target in shown
+    ]
     drawn = between[:limit]
     if nodes is None:
-        taking_part = {one for arrow in drawn for one in (arrow.source, arrow.target)}
+        taking_part = {name for arrow in drawn for name in (arrow.source, arrow.target)}
         lanes = [name for name in lanes if name in taking_part]
     total = len(arrows) + let_go
     messages = f"{total:,} messages"
     if len(drawn) < total:
         messages = f"{len(drawn):,} of {messages} shown"
-    seen = sum(name in all_nodes for name in lanes)
-    count = f"{seen:,} of {len(all_nodes):,}" if seen < len(all_nodes) else len(lanes)
+    active = sum(name in all_nodes for name in lanes)
+    count = (
+        f"{active:,} of {len(all_nodes):,}" if active < len(all_nodes) else len(lanes)
+    )
     return drawn, lanes, f"{messages}, {count} nodes"
 
 
 def _by_first_appearance(arrows: Iterable[Arrow]) -> list[str]:
-    seen: dict[str, float] = {}
+    first_seen_s: dict[str, float] = {}
     for arrow in arrows:
-        seen.setdefault(arrow.source, arrow.at_s)
+        first_seen_s.setdefault(arrow.source, arrow.at_s)
         later_s = arrow.at_s if arrow.heard_s is None else arrow.heard_s
-        seen[arrow.target] = min(seen.get(arrow.target, later_s), later_s)
-    return sorted(seen, key=lambda name: (seen[name], natural_key(name)))
+        first_seen_s[arrow.target] = min(
+            first_seen_s.get(arrow.target, later_s), later_s
+        )
+    return sorted(
+        first_seen_s, key=lambda name: (first_seen_s[name], natural_key(name))
+    )
 
 
 # The drawing: positions of lanes, arrows and bars.
@@ -293,14 +305,16 @@ class Chart:
     ) -> None:
         chosen = choose_arrows(arrows, nodes, limit, let_go)
         self.arrows, self.lanes, self.caption = chosen
-        times = [one for a in self.arrows for one in (a.sent_s, a.heard_s)]
+        times = [
+            time for arrow in self.arrows for time in (arrow.sent_s, arrow.heard_s)
+        ]
         ends_s = [time for time in times if time is not None] or [0.0]
         self._begin_s = min(ends_s)
         self._span_s = (max(ends_s) - self._begin_s) or 1e-3
         took = [
-            one.heard_s - one.sent_s
-            for one in self.arrows
-            if not one.lost and one.sent_s is not None and one.heard_s is not None
+            arrow.heard_s - arrow.sent_s
+            for arrow in self.arrows
+            if not arrow.lost and arrow.sent_s is not None and arrow.heard_s is not None
         ]
         self._median_s = median(took) if took else self._span_s / 20
         self._span_s += self._median_s / 2
@@ -343,7 +357,8 @@ class Chart:
     def _layers(self, diagram: list[str]) -> list[str]:
         """Return all shapes, from back to front, given those of the diagram itself."""
         bars = [shape for note in self.notes for shape in self._fault_bar(note)]
-        bars.sort(key=lambda one: not one.startswith("<rect"))  # text on top of bars
+        # Text goes on top of bars.
+        bars.sort(key=lambda shape: not shape.startswith("<rect"))
         return [*bars, *diagram]
 
     # --- parts ---------------------------------------------------------------------
@@ -388,9 +403,11 @@ class Chart:
             )
             return [bar, text(x + 3, y + 8, note.text, 9, color="#7a5a1e")]
         y = self._top - 4.0
-        at, anchor = (WIDTH - 8, "end") if self._overflows(note) else (x + 3, "start")
+        text_x, anchor = (
+            (WIDTH - 8, "end") if self._overflows(note) else (x + 3, "start")
+        )
         base = y - 3 - NOTE_HEIGHT * self._levels[note]
-        words = text(at, base, note.text, 10, anchor)
+        words = text(text_x, base, note.text, 10, anchor)
         if _NODE_PREFIX.match(note.text):
             line = stroke(((x, y), (x, self._bottom)), "#b08a4e", 1.2, "3 3")
             return [line, words]
@@ -488,7 +505,7 @@ def nice_step(least: float) -> float:
     [0.5, 1.0, 20.0]
     """
     power = 10.0 ** floor(log10(least))
-    steps = (round(power * one, 12) for one in (1, 2, 5, 10))
+    steps = (round(power * factor, 12) for factor in (1, 2, 5, 10))
     return next(step for step in steps if step >= least * (1 - 1e-9))
 
 
@@ -570,7 +587,7 @@ def write_page(
     parts = {"@TITLE@": escape(title), "@SVG@": svg, "@TEXTS@": data}
     parts |= {"@ABOVE@": above, "@BELOW@": below}
     # Substitute in one pass, so that a name that looks like a placeholder is kept.
-    return re.sub("@[A-Z]+@", lambda found: parts[found[0]], _PAGE_TEMPLATE)
+    return re.sub("@[A-Z]+@", lambda match: parts[match[0]], _PAGE_TEMPLATE)
 
 
 _PAGE_TEMPLATE = """<!doctype html>

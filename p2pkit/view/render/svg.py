@@ -274,18 +274,24 @@ class Drawing:
         path = [line for line in self.picture.path if line.label != ""]
         if len(path) > MAX_NUMBERED_HOPS:
             return []
-        found: list[tuple[Line, Position]] = []
+        numbered: list[tuple[Line, Position]] = []
         boxes = [label_bounds(label) for label in self.labels]
-        boxes += (_square(at, self.radii[name]) for name, at in self.points.items())
+        boxes += (
+            _square(point, self.radii[name]) for name, point in self.points.items()
+        )
 
         def covered(at: Position) -> int:
             return sum(_overlap(_square(at, 8), box) for box in boxes)
 
         for line in path:
             spots = (_point_on_curve(self.curve(line), t) for t in NUMBER_POSITIONS)
-            if free := [at for at in spots if all(dist(at, x) > 16 for _, x in found)]:
-                found.append((line, min(free, key=covered)))
-        return found
+            if free := [
+                spot
+                for spot in spots
+                if all(dist(spot, other) > 16 for _, other in numbered)
+            ]:
+                numbered.append((line, min(free, key=covered)))
+        return numbered
 
     def opacity(self, strand: EdgeGroup) -> float:
         """Return the opacity of an edge group: the more edges, the fainter."""
@@ -322,13 +328,13 @@ def _square(center: Point, half: float) -> tuple[float, float, float, float]:
 
 def _repeat_counts(path: Sequence[Line]) -> dict[int, int]:
     """Return, by hop number, how many earlier hops join the same two nodes."""
-    seen: Counter[frozenset[str]] = Counter()
-    found = {}
+    hop_counts: Counter[frozenset[str]] = Counter()
+    repeats = {}
     for line in path:
         pair = frozenset((line.source, line.target))
-        found[line.number] = seen[pair] % MAX_PARALLEL_HOPS
-        seen[pair] += 1
-    return found
+        repeats[line.number] = hop_counts[pair] % MAX_PARALLEL_HOPS
+        hop_counts[pair] += 1
+    return repeats
 
 
 def _point_on_curve(curve: Curve, t: float) -> Position:
@@ -379,7 +385,9 @@ def labels_on_circle(
     dots: Sequence[NodeMarker], at: dict[str, Point], radii: dict[str, float]
 ) -> list[Label]:
     """Return the labels of dots on a circle, or none if they do not all fit."""
-    named = sorted((x for x in dots if x.label), key=lambda x: angle_in_turns(x.place))
+    named = sorted(
+        (dot for dot in dots if dot.label), key=lambda dot: angle_in_turns(dot.place)
+    )
     if not named:
         return []
     rims = [dist(at[dot.name], (CENTER, CENTER)) for dot in named]
@@ -392,7 +400,7 @@ def labels_on_circle(
     far = [abs(was - turn) * 2 * pi * radius > LINE_HEIGHT for was, turn in pairs]
     # Use one radius for all labels to keep their spacing; widen it for leader lines.
     out = radius + (10.0 if any(far) else 0.0)
-    found = []
+    labels = []
     for dot, turn, is_moved in zip(named, moved, far, strict=True):
         leader = (at[dot.name], _polar(turn, out - 3)) if is_moved else None
         x, y = _polar(turn, out)
@@ -401,8 +409,8 @@ def labels_on_circle(
         if anchor == "middle":  # shift gradually from one side to the other
             x += across * CHAR_WIDTH * len(dot.label)
         y = y + 4 - 3 * cos(2 * pi * turn)
-        found.append(Label(dot.label, x, y, anchor, leader))
-    return found
+        labels.append(Label(dot.label, x, y, anchor, leader))
+    return labels
 
 
 def _label_angle(dot: NodeMarker, radius: float) -> float:
@@ -426,16 +434,16 @@ def labels_below_row(
     step: float,
 ) -> list[Label]:
     """Return the labels that fit below dots `step` apart; vertical ones if need be."""
-    named = sorted((x for x in dots if x.label), key=lambda x: -x.ring_width)
+    named = sorted((dot for dot in dots if dot.label), key=lambda dot: -dot.ring_width)
     is_tight = any(CHAR_WIDTH * len(dot.label) + 2 > step for dot in named)
-    found: list[Label] = []
+    labels: list[Label] = []
     for dot in named:
         x, y = at[dot.name][0], at[dot.name][1] + radii[dot.name] + 5
         if not is_tight:
-            found.append(Label(dot.label, x, y + LINE_HEIGHT, "middle"))
-        elif all(abs(x - other.x) >= LINE_HEIGHT - 1 for other in found):
-            found.append(Label(dot.label, x, y, "end", is_vertical=True))
-    return found
+            labels.append(Label(dot.label, x, y + LINE_HEIGHT, "middle"))
+        elif all(abs(x - other.x) >= LINE_HEIGHT - 1 for other in labels):
+            labels.append(Label(dot.label, x, y, "end", is_vertical=True))
+    return labels
 
 
 def labels_beside_dots(
@@ -446,16 +454,18 @@ def labels_beside_dots(
 ) -> list[Label]:
     """Return the labels that fit next to their dots without overlapping."""
     taken = [*obstacles, *(_square(at[dot.name], radii[dot.name]) for dot in dots)]
-    found: list[Label] = []
+    labels: list[Label] = []
     # Label the nodes of a path first, since the reader looks for those.
-    for dot in sorted((x for x in dots if x.label), key=lambda x: -x.ring_width):
+    for dot in sorted(
+        (dot for dot in dots if dot.label), key=lambda dot: -dot.ring_width
+    ):
         for label in _label_candidates(dot.label, at[dot.name], radii[dot.name] + 3):
             box = label_bounds(label)
             if not any(_overlap(box, other) for other in taken):
                 taken.append(box)
-                found.append(label)
+                labels.append(label)
                 break
-    return found
+    return labels
 
 
 def _overlap(a: Sequence[float], b: Sequence[float]) -> bool:
@@ -539,7 +549,7 @@ def _overlay_parts(drawing: Drawing) -> list[str]:
         *(_node_svg(dot, drawing) for dot in picture.dots),
         *(decorations.above_nodes(drawing, scene) if scene else ()),
         *drawing.charts,
-        *(_hop_number_svg(line, at) for line, at in drawing.numbers()),
+        *(_hop_number_svg(line, position) for line, position in drawing.numbers()),
         _key_svg(drawing),
         *(_label_svg(label) for label in drawing.labels),
     ]
@@ -606,13 +616,13 @@ def _hop_number_svg(line: Line, at: Position) -> str:
 
 
 def _node_svg(dot: NodeMarker, drawing: Drawing) -> str:
-    at = drawing.points[dot.name]
+    center = drawing.points[dot.name]
     radius = drawing.radii[dot.name]
     border = dot.ring_width * min(1.0, radius / 6)  # or it would hide a small fill
     style = f'fill="{dot.fill}" stroke="{dot.ring}" stroke-width="{border:.2g}"'
-    node = shape(dot.shape, at, radius, style, escape(dot.title))
+    node = shape(dot.shape, center, radius, style, escape(dot.title))
     if dot.shape == "ghost":
-        node += _cross_svg(at, max(3.0, 0.6 * radius), DEAD_COLOR, 2)
+        node += _cross_svg(center, max(3.0, 0.6 * radius), DEAD_COLOR, 2)
     return node
 
 
@@ -678,18 +688,20 @@ def legend_symbol(entry: Swatch) -> str:
 
 def _legend_symbol(spot: LegendSlot) -> str:
     (mark, color, _) = spot.entry
-    at = (spot.x, spot.y)
+    center = (spot.x, spot.y)
     if mark == "note":
         return ""
     if mark in ("line", "dash"):
-        return _legend_line(at, color, 3, "5 4" if mark == "dash" else "")
+        return _legend_line(center, color, 3, "5 4" if mark == "dash" else "")
     if mark == "edge":
         color, _, dashes = color.partition(",")
-        return _legend_line(at, color, 1.5, dashes)
+        return _legend_line(center, color, 1.5, dashes)
     if mark == "cross":
-        return _cross_svg(at, 5, color, 3)
+        return _cross_svg(center, 5, color, 3)
     if mark in ("ring", "side"):
-        return shape("dot", at, 5, f'fill="none" stroke="{color}" stroke-width="2.5"')
+        return shape(
+            "dot", center, 5, f'fill="none" stroke="{color}" stroke-width="2.5"'
+        )
     if mark in ("ramp", "wave"):
         return "".join(
             f'<rect x="{spot.x - 6 + 14 * i:.0f}" y="{spot.y - 6:.0f}" width="14" '
@@ -697,10 +709,10 @@ def _legend_symbol(spot: LegendSlot) -> str:
             for i, fill in enumerate(color.split(","))
         )
     if mark == "sizes":
-        (x, y) = at
+        (x, y) = center
         fill = f'fill="{color}"'
         return "".join(shape("dot", (x + 12 * i, y), 3 + 2 * i, fill) for i in range(3))
-    return shape(mark, at, 6, f'fill="{color}" stroke="#333"')
+    return shape(mark, center, 6, f'fill="{color}" stroke="#333"')
 
 
 def _legend_line(at: Position, color: str, width: float, dashes: str) -> str:

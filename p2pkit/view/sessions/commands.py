@@ -135,8 +135,10 @@ class Act(Change, frozen=True):
         desk.director.begin(self.action, _validate_name(desk, self.node), self.values)
         name = self.action.replace("_", " ")
         if not desk.director.is_at_node(self.action):
-            given = ", ".join(f"{field}={x}" for field, x in self.values.items())
-            return name.capitalize() + (f": {given}" if given else "")
+            arguments = ", ".join(
+                f"{field}={value}" for field, value in self.values.items()
+            )
+            return name.capitalize() + (f": {arguments}" if arguments else "")
         words = [name, *map(repr, self.values.values())]
         return f"{self.node}: {' '.join(words)}"
 
@@ -200,9 +202,13 @@ class CatchUp(Command, frozen=True, tag="catch_up"):
 
 
 def _slides_reply(session: Session, slides: list[DrawnSlide]) -> Reply:
-    places = {name: x for name, x in session.frame_store.places.items() if x}
-    told = [guides.slide_message(session.controller.run, slide) for slide in slides]
-    return {"value": {"slides": told, "places": places, "cost": guides.cost(slides)}}
+    places = {
+        name: place for name, place in session.frame_store.places.items() if place
+    }
+    messages = [guides.slide_message(session.controller.run, slide) for slide in slides]
+    return {
+        "value": {"slides": messages, "places": places, "cost": guides.cost(slides)}
+    }
 
 
 class Work(Change, frozen=True):
@@ -316,11 +322,13 @@ class Drop(Change, frozen=True):
 
     def apply(self, desk: Controller) -> str:
         flying = in_flight(desk.run)
-        lost = next((one for one in flying if one.entry[1] == self.id), None)
+        lost = next(
+            (message for message in flying if message.entry[1] == self.id), None
+        )
         if lost is None:
             reason = "this message has already arrived: pause first, or rewind"
             raise LocalProtocolError(reason)
-        skip = [one for one in flying if one[:2] == lost[:2]].index(lost)
+        skip = [message for message in flying if message[:2] == lost[:2]].index(lost)
         desk.cluster.drop(lost.source, lost.target, *[skip] * bool(skip))
         tcp = "; TCP retransmits it" if lost.stream else ""
         return f"Dropped a message from {lost.source} to {lost.target}{tcp}."
@@ -370,8 +378,8 @@ class DeliverNext(Command, frozen=True, tag="step"):
             return text.format_map(first)
         with suppress(RequestTimeout):  # dropped on arrival; detected below
             desk.cluster.step()
-        left = {one.entry[1] for one in in_flight(desk.run)}
-        gone = sum(one["id"] not in left for one in flying)
+        left = {message.entry[1] for message in in_flight(desk.run)}
+        gone = sum(message["id"] not in left for message in flying)
         if gone > 1 or desk.cluster.now() != first["arrives_s"]:
             return "{target} did not accept {label} from {source}.".format_map(first)
         return "{target} received {label} from {source}.".format_map(first)
@@ -500,8 +508,8 @@ class Switch(Command, frozen=True):
 
 
 COMMANDS: dict[str, type[Command]] = {
-    str(one.__struct_config__.tag): one
-    for one in (
+    str(command.__struct_config__.tag): command
+    for command in (
         Kill,
         Restart,
         Pause,
@@ -547,11 +555,11 @@ def run_command(session: Session, name: str, arguments: Any) -> Reply:
     if name not in COMMANDS:
         reason = f"there is no command {name!r}; there are {', '.join(COMMANDS)}"
         raise LocalProtocolError(reason)
-    given = arguments if isinstance(arguments, dict) else {}
+    fields = arguments if isinstance(arguments, dict) else {}
     try:
-        command = msgspec.convert({**given, "name": name}, COMMANDS[name])
+        command = msgspec.convert({**fields, "name": name}, COMMANDS[name])
     except msgspec.ValidationError as error:
-        reason = f"invalid arguments for {name}: {explain(error, given)}"
+        reason = f"invalid arguments for {name}: {explain(error, fields)}"
         raise LocalProtocolError(reason) from error
     if not command.is_supported(session):
         reason = (

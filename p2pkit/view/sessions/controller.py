@@ -73,11 +73,15 @@ class Controller:
         """Return the outcomes of the actions that have ended since the last call."""
         latest_first = list(self.director.outcomes)[::-1] if self.director else []
         last = self._last_outcome
-        new = list(takewhile(lambda one: one is not last, latest_first))
-        # A rewind in another thread replaces them all by earlier ones.
-        new = [one for one in new if last is None or one.ended_s >= last.ended_s]
+        new = list(takewhile(lambda outcome: outcome is not last, latest_first))
+        # A rewind in another thread may replace all outcomes with earlier ones.
+        new = [
+            outcome
+            for outcome in new
+            if last is None or outcome.ended_s >= last.ended_s
+        ]
         self._last_outcome = new[0] if new else last
-        return [one for one in reversed(new) if one.name != "workload"]
+        return [outcome for outcome in reversed(new) if outcome.name != "workload"]
 
     def on_rewind(self, at_s: float) -> None:
         """Discard the history and settings that a rewind has undone."""
@@ -247,7 +251,7 @@ class ChurnControl:
 
     def _start_churn(self, per_minute: float) -> None:
         nodes = enumerate(self._cluster)
-        alive = [i for i, one in nodes if one.state == "alive"][STABLE_NODES:]
+        alive = [i for i, node in nodes if node.state == "alive"][STABLE_NODES:]
         if not alive:
             reason = (
                 f"churn needs more than {STABLE_NODES} live nodes: add or restart one"

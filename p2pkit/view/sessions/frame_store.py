@@ -95,11 +95,13 @@ class FrameStore:
     def append(self, frames: Sequence[Frame], now_s: float) -> dict[str, Any]:
         """Add frames; return the message that sends them to views.
 
-        In it, `after` is the number of the frame before, so a view notices a gap.
+        Its `after` field is the previous frame's number, so a view can detect a gap.
         """
         after = self._number
         if self._offset:
-            frames = [replace(one, number=one.number + self._offset) for one in frames]
+            frames = [
+                replace(frame, number=frame.number + self._offset) for frame in frames
+            ]
         for frame in frames:
             self.film.append(frame)
             self._number = frame.number
@@ -128,7 +130,7 @@ class FrameStore:
 
     def rewind(self, at_s: float, frames: Sequence[Frame]) -> None:
         """Drop the frames from `at_s` on, and continue with a new feed's frames."""
-        kept = [one for one in self._frames() if one.at_s < at_s]
+        kept = [frame for frame in self._frames() if frame.at_s < at_s]
         self.film = Film(MAX_HISTORY_ITEMS)
         self._offset = self._number
         for frame in kept:
@@ -137,7 +139,7 @@ class FrameStore:
         whole = frames[0]
         names = {node.name for node in whole.nodes}
         edges = set(whole.linked)
-        holding = {(one.at_s, one.text) for one in whole.notes}
+        holding = {(note.at_s, note.text) for note in whole.notes}
         ended = [
             replace(note, until_s=at_s)
             for key, note in old.notes.items()

@@ -33,25 +33,25 @@ def opened_message(run: ClusterRun, opened: Opened) -> dict[str, Any]:
 
 def _with_value(content: dict[str, Any], opened: Opened) -> dict[str, Any]:
     """List the wanted value as a field, in place of the field that contains it."""
-    at = opened.sent[0].data.rfind(opened.value)
-    if not opened.value or at < 0:
+    offset = opened.sent[0].data.rfind(opened.value)
+    if not opened.value or offset < 0:
         return content
     spans = content.get("spans", {})
     around = [
-        name for name, (first, size) in spans.items() if first <= at < first + size
+        name for name, (first, size) in spans.items() if first <= offset < first + size
     ]
-    fields = [one for one in content["fields"] if one[0] not in around]
+    fields = [field for field in content["fields"] if field[0] not in around]
     fields.append((VALUE, repr(opened.value)[1:]))
     return content | {
         "fields": fields,
-        "spans": spans | {VALUE: (at, len(opened.value))},
+        "spans": spans | {VALUE: (offset, len(opened.value))},
     }
 
 
 def _summed(opened: Opened) -> dict[str, Any]:
     layers = Counter[str]()
-    for one in opened.sent:
-        layers.update(one.layers)
+    for message in opened.sent:
+        layers.update(message.layers)
     payload_bytes = layers.pop(PAYLOAD, 0)
     if opened.value:
         layers[REST] = payload_bytes - len(opened.value)

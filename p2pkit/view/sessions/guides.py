@@ -89,16 +89,22 @@ def slide_message(run: ClusterRun, drawn: DrawnSlide) -> dict[str, Any]:
 
 
 def _first_on_each_link(sent: Sequence[Sent]) -> list[Sent]:
-    return list({(one.source, one.target): one for one in reversed(sent)}.values())
+    return list(
+        {
+            (message.source, message.target): message for message in reversed(sent)
+        }.values()
+    )
 
 
 def cost(slides: Sequence[DrawnSlide]) -> dict[str, int]:
     """Return the number and the bytes of the messages that some slides show."""
-    shown = {id(one): one for drawn in slides for one in drawn.slide.sent}.values()
+    shown = {
+        id(message): message for drawn in slides for message in drawn.slide.sent
+    }.values()
     return {
         "messages": len(shown),
-        "wire_bytes": sum(one.wire_bytes for one in shown),
-        "header_bytes": sum(one.header_bytes for one in shown),
+        "wire_bytes": sum(message.wire_bytes for message in shown),
+        "header_bytes": sum(message.header_bytes for message in shown),
     }
 
 
@@ -142,15 +148,22 @@ class GuidedRun:
         if report := director(self.cluster).latest_report():
             texts.append(report.story.sentence)
         scene = current_scene(self.cluster.run)
-        found = verdicts(self.cluster)
-        failed = [one.line() for one in found if not one]
-        passed = f"All {len(found)} checks hold: {'; '.join(x.claim for x in found)}."
+        checks = verdicts(self.cluster)
+        failed = [check.line() for check in checks if not check]
+        passed = (
+            f"All {len(checks)} checks hold: "
+            f"{'; '.join(check.claim for check in checks)}."
+        )
         texts += failed if failed or problems else [passed]
         return [DrawnSlide(text, scene, Slide(text, {})) for text in texts]
 
     def _find_given_places(self) -> dict[str, Position]:
         """Return the first position that a slide gives each node."""
-        looks = [one for x in reversed(self.slides) for one in x.scene.looks.items()]
+        looks = [
+            named_look
+            for slide in reversed(self.slides)
+            for named_look in slide.scene.looks.items()
+        ]
         return {name: look.position for name, look in looks if look.position}
 
     def _find_places(self) -> dict[str, Position]:

@@ -42,19 +42,27 @@ def node_sections(desk: Controller, name: str) -> list[Section]:
     names = desk.run.frame_builder.names
     rows = []
     counters = desk.cluster.counters_of(index)
-    for one in desk.cluster.recent(index)[: -MAX_RECENT_MESSAGES - 1 : -1]:
-        peer = names.of_address(one.peer)
-        way = {"sent": "to", "heard": "from", "lost": "lost:"}[one.way]
-        if one.way == "lost" and one.reason in (*counters.rejected, BUFFER_FULL):
-            way = f"discarded ({one.reason}), from"
+    for sighting in desk.cluster.recent(index)[: -MAX_RECENT_MESSAGES - 1 : -1]:
+        peer = names.of_address(sighting.peer)
+        way = {"sent": "to", "heard": "from", "lost": "lost:"}[sighting.way]
+        if sighting.way == "lost" and sighting.reason in (
+            *counters.rejected,
+            BUFFER_FULL,
+        ):
+            way = f"discarded ({sighting.reason}), from"
         source, target = (peer, name) if way.endswith("from") else (name, peer)
         decoded = message_content(
-            desk, Carried(source, target, one.data, len(one.data))
+            desk, Carried(source, target, sighting.data, len(sighting.data))
         )
-        kind = one.kind or decoded["label"]
-        message = {"source": source, "target": target, "at_s": one.at_s}
+        kind = sighting.kind or decoded["label"]
+        message = {"source": source, "target": target, "at_s": sighting.at_s}
         message |= {**decoded, "label": kind, "ok": way != "lost:"}
-        cells = [f"{one.at_s:.3f} s", kind, f"{way} {peer}", f"{len(one.data):,}"]
+        cells = [
+            f"{sighting.at_s:.3f} s",
+            kind,
+            f"{way} {peer}",
+            f"{len(sighting.data):,}",
+        ]
         rows.append({"cells": cells, "nodes": [peer], "message": message})
     recent = {"title": "Latest messages", "columns": ["time", "type", "peer", "bytes"]}
     return [*desk.director.tables(index), recent | {"rows": rows}, _counters(counters)]
@@ -76,7 +84,7 @@ def _counters(counters: Counters) -> Section:
     rows: list[Sequence[Any]] = []
     for kind in dict.fromkeys([*counters.sent, *counters.received]):
         both = counters.sent.get(kind), counters.received.get(kind)
-        rows.append((kind, *(one.messages if one else 0 for one in both)))
+        rows.append((kind, *(tally.messages if tally else 0 for tally in both)))
     rows += [(f"dropped: {why}", n, "") for why, n in counters.dropped.items()]
     rows += [(f"rejected: {why}", "", n) for why, n in counters.rejected.items()]
     return _table("Counters", ("type", "sent", "received"), rows)
@@ -85,8 +93,10 @@ def _counters(counters: Counters) -> Section:
 def _table(
     title: str, columns: Sequence[str], rows: Iterable[Sequence[Any]]
 ) -> Section:
-    cells = ([f"{x:,}" if isinstance(x, int) else x for x in row] for row in rows)
-    plain = [{"cells": cell, "nodes": []} for cell in cells]
+    cells = (
+        [f"{cell:,}" if isinstance(cell, int) else cell for cell in row] for row in rows
+    )
+    plain = [{"cells": row, "nodes": []} for row in cells]
     return {"title": title, "columns": list(columns), "rows": plain}
 
 
@@ -104,10 +114,10 @@ def message_content(
     """Return a message's type, fields, bytes and packet."""
     if desk.run is not None:
         return packet_content(desk.run, carried, fields)
-    found = _plain_content(carried, fields)
+    content = _plain_content(carried, fields)
     if hasattr(desk.cluster, "captured"):
-        found["note"] = "Select the link to read the packets of a capture."
-    return found
+        content["note"] = "Select the link to read the packets of a capture."
+    return content
 
 
 def _plain_content(carried: Carried, fields: Fields) -> dict[str, Any]:
@@ -123,15 +133,15 @@ def _plain_content(carried: Carried, fields: Fields) -> dict[str, Any]:
 def packet_content(
     run: ClusterRun, carried: Carried, fields: Fields = ()
 ) -> dict[str, Any]:
-    """Return the same for a message of a run, decoded if all its bytes were kept."""
+    """Return the content of a run's message, decoded if all its bytes were kept."""
     data = carried.data
-    found = _plain_content(carried, fields) | {"packet": packet_of(run, carried)}
+    content = _plain_content(carried, fields) | {"packet": packet_of(run, carried)}
     if len(data) < carried.size_bytes:
-        return found
+        return content
     try:
         message = run.wire_class.codec.decode(data)
     except Exception as error:  # noqa: BLE001  # a user's codec may raise anything
-        return found | {"note": f"These bytes do not decode: {error_message(error)}"}
+        return content | {"note": f"These bytes do not decode: {error_message(error)}"}
     names = run.frame_builder.names
     rows = [
         (name, _format_value(getattr(message, name), names) or text)
@@ -139,7 +149,7 @@ def packet_content(
         if getattr(message, name) is not None  # optional, and not on the wire
     ]
     spans = field_spans(message, data)
-    return found | {"label": type(message).__name__, "fields": rows, "spans": spans}
+    return content | {"label": type(message).__name__, "fields": rows, "spans": spans}
 
 
 def _format_value(value: Any, names: Any) -> str:
@@ -159,23 +169,25 @@ def _format_value(value: Any, names: Any) -> str:
             shown = repr(text[:80]) + "…" * (len(text) > 80)
             return shown if text.isprintable() else ""
         case [_, *_] if not isinstance(value, Mapping):
-            parts = [_format_value(one, names) for one in value[:20]]
+            parts = [_format_value(element, names) for element in value[:20]]
             return ", ".join(parts) + ", …" * (len(value) > 20) if all(parts) else ""
     return ""
 
 
 def messages_in_flight(desk: Controller) -> list[dict[str, Any]]:
     """Return the messages in flight in virtual time, each with its content."""
-    found = []
-    for one in in_flight(desk.run)[:MAX_IN_FLIGHT]:
-        payload = one.payload
-        is_stream = one.stream is not None
-        carried = Carried(one.source, one.target, payload, len(payload), is_stream)
+    messages = []
+    for message in in_flight(desk.run)[:MAX_IN_FLIGHT]:
+        payload = message.payload
+        is_stream = message.stream is not None
+        carried = Carried(
+            message.source, message.target, payload, len(payload), is_stream
+        )
         flight = {
-            "id": one.entry[1],
-            "arrives_s": one.arrives_s,
+            "id": message.entry[1],
+            "arrives_s": message.arrives_s,
             "is_stream": is_stream,
         }
-        ends = {"source": one.source, "target": one.target}
-        found.append(flight | ends | message_content(desk, carried))
-    return found
+        ends = {"source": message.source, "target": message.target}
+        messages.append(flight | ends | message_content(desk, carried))
+    return messages

@@ -72,15 +72,15 @@ def _node_tables(session: Session) -> dict[str, Any]:
 
 def _message_contents(session: Session, frames: Sequence[Frame]) -> dict[str, Any]:
     """Return the content of as many messages as fit, by frame number and index."""
-    found = {}
+    contents = {}
     left_bytes = MAX_CONTENT_BYTES
     for frame in frames:
         for index, mark in enumerate(frame.marks):
             if mark.kind == "message" and left_bytes > 0:
                 content = panels.mark_content(session.controller, mark)
-                found[f"{frame.number} {index}"] = content
+                contents[f"{frame.number} {index}"] = content
                 left_bytes -= len(encode_json(content))
-    return {"contents": found}
+    return {"contents": contents}
 
 
 class Recorder:

@@ -70,7 +70,9 @@ def _draw_request(
     sheet.link(message, ends, curve, 1.8)
     is_lost = message.role == "lost"
     points = (_along(curve, percent / 100) for percent in range(100, 50, -1))
-    clear = (at for at in points if dist(at, curve[-1]) > (38 if is_lost else 22))
+    clear = (
+        point for point in points if dist(point, curve[-1]) > (38 if is_lost else 22)
+    )
     x, y = next(clear, _along(curve, 0.5))
     if is_lost:
         sheet.mark(message, symbol(x, y, 6, "lost"))
