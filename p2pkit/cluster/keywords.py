@@ -29,24 +29,24 @@ def resolves_keywords(init: F) -> F:
     first = _parameters(init)[0]
 
     @wraps(init)
-    def resolving(self: Any, /, *args: Any, **given: Any) -> None:
-        protocol = args[0] if args else given.get(first)
-        init(self, *args, **resolve(init, protocol, given))
+    def resolving(self: Any, /, *args: Any, **keywords: Any) -> None:
+        protocol = args[0] if args else keywords.get(first)
+        init(self, *args, **resolve(init, protocol, keywords))
 
     return cast("F", resolving)
 
 
-def resolve(init: Any, protocol: Any, given: Mapping[str, Any]) -> dict[str, Any]:
+def resolve(init: Any, protocol: Any, keywords: Mapping[str, Any]) -> dict[str, Any]:
     """Return the keywords for a constructor, with bare names for its options."""
     owner = _owner(init)
     options = _parameters(init)
     fields = _fields(protocol)
-    given = dict(given)
+    keywords = dict(keywords)
     for name in YIELDING:
         is_both = name in options and name in fields
-        if is_both and name in given and f"protocol_{name}" not in given:
-            given[f"protocol_{name}"] = given.pop(name)
-    for name in given:
+        if is_both and name in keywords and f"protocol_{name}" not in keywords:
+            keywords[f"protocol_{name}"] = keywords.pop(name)
+    for name in keywords:
         if name in options and name in fields:
             reason = (
                 f"{name}= is ambiguous: it sets the {owner}'s option, and leaves "
@@ -59,29 +59,34 @@ def resolve(init: Any, protocol: Any, given: Mapping[str, Any]) -> dict[str, Any
                 warnings.warn(reason, stacklevel=3)
             except UserWarning:  # old programs must run with warnings as errors too
                 logging.getLogger("p2pkit").warning(reason)
-    return _strip(f"{owner}_", options, fields, given)
+    return _strip(f"{owner}_", options, fields, keywords)
 
 
-def unambiguous(init: Any, protocol: Any, given: Mapping[str, Any]) -> dict[str, Any]:
+def unambiguous(
+    init: Any, protocol: Any, keywords: Mapping[str, Any]
+) -> dict[str, Any]:
     """Return the keywords for a constructor, with its prefix where one is needed."""
     both = set(_parameters(init)).intersection(_fields(protocol))
-    return {f"{_owner(init)}_{k}" if k in both else k: v for k, v in given.items()}
+    return {f"{_owner(init)}_{k}" if k in both else k: v for k, v in keywords.items()}
 
 
-def bare_settings(protocol: Any, given: Mapping[str, Any]) -> dict[str, Any]:
+def bare_settings(protocol: Any, keywords: Mapping[str, Any]) -> dict[str, Any]:
     """Return a protocol's settings without the prefix ``protocol_``."""
-    return _strip("protocol_", _fields(protocol), _fields(protocol), given)
+    return _strip("protocol_", _fields(protocol), _fields(protocol), keywords)
 
 
 def _strip(
-    prefix: str, names: Sequence[str], fields: Sequence[str], given: Mapping[str, Any]
+    prefix: str,
+    names: Sequence[str],
+    fields: Sequence[str],
+    keywords: Mapping[str, Any],
 ) -> dict[str, Any]:
     stripped = {}
-    for key, value in given.items():
+    for key, value in keywords.items():
         name = key.removeprefix(prefix)
         # A setting may itself begin with the prefix, as ``cluster_port`` would.
         name = name if name in names and key not in fields else key
-        if name != key and name in given:
+        if name != key and name in keywords:
             reason = (
                 f"{name}= and {key}= are the same argument: give one, or write "
                 f"protocol_{name}= for a setting that is named like an option"

@@ -27,14 +27,14 @@ from p2pkit.core import ClusterError, P2PError, brief
 from p2pkit.core.errors import close_on_error
 
 
-def require_server_options(name: str, given: dict[str, Any]) -> None:
+def require_server_options(name: str, arguments: dict[str, Any]) -> None:
     """Raise `ClusterError` for an option under which faults would miss servers."""
     needed = {"carrier": "real", "network": "private", "addresses": "own"}
     for option in (*needed, "routers"):
-        if given[option] not in (None, needed.get(option)):
+        if arguments[option] not in (None, needed.get(option)):
             reason = (
                 f"{name} is an external server, which runs in real time in a network "
-                f"namespace of its own: leave out {option}={brief(given[option])}"
+                f"namespace of its own: leave out {option}={brief(arguments[option])}"
             )
             raise ClusterError(reason)
 
@@ -54,7 +54,7 @@ def make_run(task: HostConfig, options: Options) -> tuple[ClusterRun, Path | Non
 
 
 def _make_run(
-    task: HostConfig, options: Options, given: Launcher | None
+    task: HostConfig, options: Options, chosen_launcher: Launcher | None
 ) -> tuple[ClusterRun, Path | None]:
     if options.carrier == "real":
         require_descriptors(options.processes)
@@ -68,7 +68,7 @@ def _make_run(
     isolated = virtual or options.network == "private"
     seed = _address_seed(task) if virtual and not options.port else 0
     addresses = Addresses(options.addresses, options.port, alone=isolated, seed=seed)
-    if not isolated and not isinstance(given, Fleet):
+    if not isolated and not isinstance(chosen_launcher, Fleet):
         addresses.claim_ports(1)  # the others follow as nodes are added
     folder = None if virtual else private_folder()
 
@@ -77,7 +77,7 @@ def _make_run(
             return VirtualCarrier(task)
         from p2pkit.cluster.backends.real import RealCarrier  # imports zmq
 
-        launcher = given or local_launcher(options.network)
+        launcher = chosen_launcher or local_launcher(options.network)
         # A signal to the host process would not reach a server's own processes.
         one_each = options.processes == options.nodes
         one_each &= not is_external(task.protocol_class)
@@ -86,7 +86,7 @@ def _make_run(
     run = ClusterRun(task, options.nodes, addresses, make_carrier)
     run.trace.limit = options.trace_limit
     run.results = results
-    run.fleet = given if isinstance(given, Fleet) else None
+    run.fleet = chosen_launcher if isinstance(chosen_launcher, Fleet) else None
     if options.overlay is not None:
         run.names, run.adjacency = options.overlay
     return run, folder

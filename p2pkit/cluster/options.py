@@ -214,10 +214,10 @@ def make_task(
     return HostConfig(protocol_class, config, seed, require_rules(rules), link)
 
 
-def _chosen_defenses(given: Any, final: Any, named: dict[str, Any]) -> set[str]:
+def _chosen_defenses(config: Any, final: Any, named: dict[str, Any]) -> set[str]:
     """Return the user's settings that tell peers apart by IP address, as text.
 
-    They were `named` as keywords, or differ from the defaults in the `given` config.
+    They were `named` as keywords, or differ from the defaults in `config`.
     `final` may lack the latter, since `fitted` switches some off.
     """
     owners = [kind for kind in type(final).mro() if "_address_defenses" in vars(kind)]
@@ -228,7 +228,7 @@ def _chosen_defenses(given: Any, final: Any, named: dict[str, Any]) -> set[str]:
     for path, off in final._address_defenses.items():
         read = attrgetter(path)
         is_named = path.partition(".")[0] in named
-        value = read(final if is_named else given)
+        value = read(final if is_named else config)
         if value not in off and (is_named or value != read(defaults)):
             chosen.add(f"{path}={value!r}")
     return chosen
@@ -244,17 +244,17 @@ def _warn_of_shared_address(defenses: set[str]) -> None:
         warnings.warn(reason, stacklevel=5)
 
 
-def peer_sampling_config(given: dict[str, Any]) -> CyclonConfig | None:
+def peer_sampling_config(arguments: dict[str, Any]) -> CyclonConfig | None:
     """Validate ``peer_sampling`` among a cluster's arguments; return its settings."""
-    value = given["peer_sampling"]
-    kind = given["protocol_class"]
+    value = arguments["peer_sampling"]
+    kind = arguments["protocol_class"]
     wanted = "peer_sampling is True, False or a CyclonConfig"
     validate(isinstance(value, bool | CyclonConfig), wanted, value, ClusterError)
     if value is False:
         return None
     require_protocol(kind)
     is_plain = issubclass(kind, Protocol) and not kind._uses_asyncio
-    if given["topology"] is not None:
+    if arguments["topology"] is not None:
         problem = "topology= also sets the peers of each node"
     elif not is_plain or kind.carrier != "datagram":
         problem = f"{kind.__name__} is not a p2pkit.core.Protocol that sends datagrams"
@@ -266,7 +266,9 @@ def peer_sampling_config(given: dict[str, Any]) -> CyclonConfig | None:
     raise ClusterError(reason)
 
 
-def needs_one_process(model: Any, protocol_class: Any, given: dict[str, Any]) -> bool:
+def needs_one_process(
+    model: Any, protocol_class: Any, arguments: dict[str, Any]
+) -> bool:
     """Validate a network model; return whether its rates hold only in one process.
 
     A process limits the datagrams that its nodes send, and the streams that they open.
@@ -278,12 +280,12 @@ def needs_one_process(model: Any, protocol_class: Any, given: dict[str, Any]) ->
         raise ClusterError(reason)
     has_streams = getattr(protocol_class, "carrier", None) in ("stream", "both")
     is_shared = model.download_bytes_per_s or (has_streams and model.upload_bytes_per_s)
-    if not is_shared or given["carrier"] == "virtual":
+    if not is_shared or arguments["carrier"] == "virtual":
         return False
-    if given["processes"] not in (None, 1):
+    if arguments["processes"] not in (None, 1):
         reason = (
             "download rates, and upload rates on streams, cannot be enforced across "
-            f'{given["processes"]} processes: pass processes=1 or carrier="virtual"'
+            f'{arguments["processes"]} processes: pass processes=1 or carrier="virtual"'
         )
         raise ClusterError(reason)
     return True
@@ -593,10 +595,10 @@ def _overlay_from_pairs(topology: Any, nodes: int | None) -> Overlay:
     return _build_overlay(labels, pairs)
 
 
-def _parse_pair(one: Any) -> Any:
-    if isinstance(one, str):  # a two-letter string is not a pair of nodes
-        raise TypeError(one)
-    return one
+def _parse_pair(pair: Any) -> Any:
+    if isinstance(pair, str):  # a two-letter string is not a pair of nodes
+        raise TypeError(pair)
+    return pair
 
 
 def _label_as_int(label: Any) -> int | None:

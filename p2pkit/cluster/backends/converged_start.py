@@ -30,25 +30,25 @@ def hook_of(protocol_class: type[Any]) -> Callable[[Sequence[Any]], None] | None
     return own or getattr(state_of(protocol_class), "_start_converged", None)
 
 
-def is_requested(given: dict[str, Any], nodes: int, config: Any) -> bool:
+def is_requested(arguments: dict[str, Any], nodes: int, config: Any) -> bool:
     """Validate ``converged`` among a cluster's arguments, or suggest it."""
-    value = given["converged"]
+    value = arguments["converged"]
     is_valid = value in (None, True, False, "inherited")
     wanted = 'converged is True or False, or "inherited"'
     validate(is_valid, wanted, value, ClusterError)
-    if value is None and _asks_for_quick_join(given["protocol_class"], config):
-        value = not _obstacle(given)
-    if value is None and nodes >= MIN_NODES_FOR_ADVICE and not _obstacle(given):
+    if value is None and _asks_for_quick_join(arguments["protocol_class"], config):
+        value = not _obstacle(arguments)
+    if value is None and nodes >= MIN_NODES_FOR_ADVICE and not _obstacle(arguments):
         logging.getLogger("p2pkit").warning(
             "simulating the joins of %d nodes is slow: pass converged=True to compute "
             "their routing tables instead, or converged=False to hide this advice",
             nodes,
         )
-    if value and (obstacle := _obstacle(given)):
+    if value and (obstacle := _obstacle(arguments)):
         reason = f"cannot start converged: {obstacle}; or leave out converged="
         raise ClusterError(reason)
     if value and value != "inherited":
-        _warn_if_edited(given["protocol_class"])
+        _warn_if_edited(arguments["protocol_class"])
     return bool(value)
 
 
@@ -85,18 +85,18 @@ def _asks_for_quick_join(kind: type[Any], config: Any) -> bool:
     return bool(kind.bootstrap.__module__.startswith("p2pkit.protocols."))
 
 
-def _obstacle(given: dict[str, Any]) -> str:
+def _obstacle(arguments: dict[str, Any]) -> str:
     """Return why a cluster cannot start converged, and a remedy; empty if it can."""
-    kind = given["protocol_class"]
+    kind = arguments["protocol_class"]
     if hook_of(kind) is None:
         return (
             f"{kind.__name__} cannot compute its tables. Give it a static method "
             "start_converged(nodes) that fills them"
         )
-    if given["carrier"] != "virtual":
+    if arguments["carrier"] != "virtual":
         return 'this needs all nodes in one process. Pass carrier="virtual"'
     for option, conflict in _CONFLICTS.items():
-        value = given[option]
+        value = arguments[option]
         is_unset = value is None or (isinstance(value, bool | Sequence) and not value)
         if not is_unset:
             return f"{conflict}. Leave that out"

@@ -373,25 +373,27 @@ class _Backoff:
 
 
 def _convergence_gaps(
-    run: ClusterRun, seen: Snapshot, parts: Sequence[Set[int]], k: int, id_bits: int
+    run: ClusterRun, snapshot: Snapshot, parts: Sequence[Set[int]], k: int, id_bits: int
 ) -> dict[str, str]:
     """Return, by node name, what is still missing for convergence.
 
     Attackers are excluded, and each component of a given topology is checked alone.
     """
     if len(parts) < 2:
-        honest = (node for node in seen.nodes if not run.by_name[node.name].is_attacker)
-        lacking = gaps(Snapshot(seen.at_s, tuple(honest)), k, id_bits)
-        if lacking or not id_bits or SUCCESSOR not in edge_kinds(seen.nodes):
+        honest = (
+            node for node in snapshot.nodes if not run.by_name[node.name].is_attacker
+        )
+        lacking = gaps(Snapshot(snapshot.at_s, tuple(honest)), k, id_bits)
+        if lacking or not id_bits or SUCCESSOR not in edge_kinds(snapshot.nodes):
             return lacking
-        if not any(node.counters.sent for node in seen.nodes):
+        if not any(node.counters.sent for node in snapshot.nodes):
             return {}  # after a converged start: no key has had to move
         alive = run.snapshot(details=True).alive
         return key_gaps([node for node in alive if not node.is_attacker])
     missing: dict[str, str] = {}
     for part in parts:
-        nodes = tuple(seen.nodes[place] for place in sorted(part))
-        missing |= gaps(Snapshot(seen.at_s, nodes), k, id_bits)
+        nodes = tuple(snapshot.nodes[place] for place in sorted(part))
+        missing |= gaps(Snapshot(snapshot.at_s, nodes), k, id_bits)
     return missing
 
 

@@ -107,11 +107,16 @@ class NodeRecord:
 _COUNTERS_LOCK = threading.Lock()
 
 
-def _sum_of_counts(one: Counters) -> int:
+def _sum_of_counts(counters: Counters) -> int:
     messages = sum(
-        tally.messages for tally in (*one.sent.values(), *one.received.values())
+        tally.messages
+        for tally in (*counters.sent.values(), *counters.received.values())
     )
-    return messages + one.events + sum((*one.rejected.values(), *one.dropped.values()))
+    return (
+        messages
+        + counters.events
+        + sum((*counters.rejected.values(), *counters.dropped.values()))
+    )
 
 
 class JoinedNodes:

@@ -361,12 +361,12 @@ class ClusterRun:
                 return self._store_counters(reply)[node.name]
         return total([node.counters])
 
-    def _store_counters(self, found: dict[str, Counters]) -> dict[str, Counters]:
+    def _store_counters(self, by_name: dict[str, Counters]) -> dict[str, Counters]:
         """Keep a copy of counters in case their process exits, and return them."""
         if not self.is_virtual:
-            for name, counters in found.items():
+            for name, counters in by_name.items():
                 self.by_name[name].update_counters(total([counters]))
-        return found
+        return by_name
 
     def _signal(self, node: NodeRecord, name: str) -> None:
         """Kill or pause a node's process, suspended so that its counters are final."""
@@ -493,21 +493,23 @@ class ClusterRun:
             self.introduce_attackers()
         self.frame_builder.end_note(node.name)
 
-    def _register_arrival(self, node: NodeRecord, node_id: int, at: Address) -> None:
+    def _register_arrival(
+        self, node: NodeRecord, node_id: int, address: Address
+    ) -> None:
         """Give a record to a new node, which inherits its place in the network."""
         node.generation = node.generation + 1
         node.disk = None
         node.crash = None
         node.joined = False
-        self.move(node, node_id, at)
+        self.move(node, node_id, address)
 
-    def move(self, node: NodeRecord, node_id: int, at: Address) -> None:
+    def move(self, node: NodeRecord, node_id: int, address: Address) -> None:
         """Record another id and address for a node."""
         self.departed[node.address] = node
-        self.departed.pop(at, None)  # the system reuses ports eventually
+        self.departed.pop(address, None)  # the system reuses ports eventually
         node.id = node_id
-        node.address = at
-        self.frame_builder.add_node(node.name, node_id, at, node.is_attacker)
+        node.address = address
+        self.frame_builder.add_node(node.name, node_id, address, node.is_attacker)
         self.place_nodes([node])
         if self.rules:
             self.apply_fault_plan()

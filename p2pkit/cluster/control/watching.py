@@ -131,18 +131,21 @@ class Watchers:
                 )
 
 
-def _update_from_snapshot(record: NodeRecord, seen: NodeSnapshot) -> Any:
-    totals = (*sum_tallies(seen.counters.sent), *sum_tallies(seen.counters.received))
-    details = seen.details or {}
+def _update_from_snapshot(record: NodeRecord, snapshot: NodeSnapshot) -> Any:
+    totals = (
+        *sum_tallies(snapshot.counters.sent),
+        *sum_tallies(snapshot.counters.received),
+    )
+    details = snapshot.details or {}
     maker = UpdateBuilder()
     held = details.get("role", "")
     role = held.name if isinstance(held, Enum) else str(held)
     has = DownloadProgress.of(details)
     if has is not None:
         maker.holdings[record.name] = has
-    unlisted = len(as_others(seen.edges) or ())
+    unlisted = len(as_others(snapshot.edges) or ())
     update = NodeUpdate(record.name, True, role, *totals, unlisted)
-    maker.add(update, () if unlisted else seen.edges, ())
+    maker.add(update, () if unlisted else snapshot.edges, ())
     return maker.build([], 0, [])
 
 

@@ -309,10 +309,10 @@ class SupervisorClient:
         future: Future[T] = Future()
         future.set_running_or_notify_cancel()  # a sent command cannot be canceled
 
-        def settle(said: dict[str, Any]) -> None:
-            files = [self._files.popleft() for _ in range(said.get("files", 0))]
+        def settle(answer: dict[str, Any]) -> None:
+            files = [self._files.popleft() for _ in range(answer.get("files", 0))]
             try:
-                future.set_result(read(SupervisorReply(said, files)))
+                future.set_result(read(SupervisorReply(answer, files)))
             except Exception as error:  # noqa: BLE001  # passed on to the caller
                 future.set_exception(error)
 
@@ -343,11 +343,11 @@ class SupervisorClient:
             return None
         *lines, self._buffer = (self._buffer + data).split(b"\n")
         events = []
-        for descriptor in map(json.loads, lines):
-            if "answer" in descriptor:
-                self._waiting.popleft()(descriptor["answer"])
+        for message in map(json.loads, lines):
+            if "answer" in message:
+                self._waiting.popleft()(message["answer"])
             else:
-                events.append(descriptor)
+                events.append(message)
         return events
 
     def close(self) -> None:

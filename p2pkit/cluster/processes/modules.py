@@ -210,9 +210,9 @@ def assignments(name: str) -> list[Assignment]:
     ]
 
 
-def assign(found: list[Assignment]) -> None:
+def assign(changes: list[Assignment]) -> None:
     """Apply another process's module and class attribute assignments here."""
-    for name, owner, key, value in found:
+    for name, owner, key, value in changes:
         module = importlib.import_module(name)
         target = getattr(module, owner, None) if owner else module
         if target is not None and repr(vars(target).get(key)) != repr(value):

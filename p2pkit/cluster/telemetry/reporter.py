@@ -649,10 +649,10 @@ class Sampler:
             kind = object
         return self.pairs.setdefault((name, to, kind), [0, 0])
 
-    def _store_sighting(self, seen: Sighting) -> None:
-        self._recent[seen.node].append(seen)
+    def _store_sighting(self, sighting: Sighting) -> None:
+        self._recent[sighting.node].append(sighting)
         if self._window_left:
-            self._sightings.append(seen)
+            self._sightings.append(sighting)
 
     def _start_batch(self) -> None:
         self._sampled = 0

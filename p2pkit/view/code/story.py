@@ -137,8 +137,8 @@ class Narrator:
     def _effect_text(self, effect: Effect, max_chars: int) -> str:
         kind, value, peer = effect
 
-        def show(one: Any) -> str:
-            return self._show(one, max_chars)
+        def show(part: Any) -> str:
+            return self._show(part, max_chars)
 
         match kind:
             case "send":
@@ -183,15 +183,15 @@ def _shortened(lines: list[list[Any]], step: Step) -> list[list[Any]]:
     return [*shown, ["note", ", ".join(lacks), False]] if lacks else shown
 
 
-def _fitted(names: Iterable[str], given: Any) -> dict[str, Position]:
+def _fitted(names: Iterable[str], positions: Any) -> dict[str, Position]:
     """Return a place from -1 to 1 for each node; on a circle unless all are given."""
     names = list(names)
-    if not all(name in given for name in names):
+    if not all(name in positions for name in names):
         angles = {name: tau * index / len(names) for index, name in enumerate(names)}
-        given = {name: (sin(angle), -cos(angle)) for name, angle in angles.items()}
+        positions = {name: (sin(angle), -cos(angle)) for name, angle in angles.items()}
 
     def scaled(axis: int) -> list[float]:
-        values = [float(given[name][axis]) for name in names]
+        values = [float(positions[name][axis]) for name in names]
         low = min(values, default=0.0)
         span = max(values, default=0.0) - low
         return [

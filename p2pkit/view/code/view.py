@@ -74,18 +74,18 @@ def watch_code(
     return CodeView(_finished(shown), None, form, port)
 
 
-def _class_of(given: Any) -> type[Any]:
+def _class_of(subject: Any) -> type[Any]:
     """Return the class of a cluster or a class, if its lines can be shown."""
-    if isinstance(given, Cluster):
-        clusters.require_traceable(given)
-        given = given.protocol_class
-    if not isinstance(given, type):
+    if isinstance(subject, Cluster):
+        clusters.require_traceable(subject)
+        subject = subject.protocol_class
+    if not isinstance(subject, type):
         reason = (
-            f"cannot compare {given!r:.60}: pass a protocol class, or a cluster in "
+            f"cannot compare {subject!r:.60}: pass a protocol class, or a cluster in "
             "virtual time"
         )
         raise LocalProtocolError(reason)
-    kind = require_protocol(given, repr(given))
+    kind = require_protocol(subject, repr(subject))
     require_source(kind)
     kind = as_defined(kind)
     require_own_messages(kind)

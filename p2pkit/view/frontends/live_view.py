@@ -354,11 +354,11 @@ class LiveView(Closing):
 class CellOutput:
     """A view's output in a notebook cell, displayed once and replaceable later.
 
-    `said` returns the view's plain-text form. `draw` returns its current still.
+    `describe` returns the view's plain-text form. `draw` returns its current still.
     """
 
-    def __init__(self, said: Callable[[], str], draw: Callable[[], Any]) -> None:
-        self._describe = said
+    def __init__(self, describe: Callable[[], str], draw: Callable[[], Any]) -> None:
+        self._describe = describe
         self._draw = draw
         self.widget: Any = None
         self.recording = ""  # HTML that embeds a recording in place of the still

@@ -252,9 +252,9 @@ class IdAxis:
             self._ids = [self.ids[-1] - 1, *self.ids, self.ids[0] + 1]
             self._stops = [stops[-1] - 1, *stops, stops[0] + 1]
 
-    def point(self, at: float, inset: float = 0.0) -> Position:
+    def point(self, fraction: float, inset: float = 0.0) -> Position:
         """Return an id's position, `inset` inside the ring or below the row."""
-        stop = _interpolate(at % 1, self._ids, self._stops)
+        stop = _interpolate(fraction % 1, self._ids, self._stops)
         x, y = on_circle(stop)
         return (x * (1 - inset), y * (1 - inset)) if self.is_ring else (stop, inset)
 
@@ -604,10 +604,10 @@ def insert_on_circle(
     return positions
 
 
-def _gap_midpoint(there: list[tuple[Any, float]], at: int) -> float:
-    """Return the angle, in turns, halfway between the entries around index `at`."""
-    before = there[at - 1][1] if there else 0.0
-    after = there[at % len(there)][1] if there else 1.0
+def _gap_midpoint(there: list[tuple[Any, float]], index: int) -> float:
+    """Return the angle, in turns, halfway between the entries around `index`."""
+    before = there[index - 1][1] if there else 0.0
+    after = there[index % len(there)][1] if there else 1.0
     return (before + ((after - before) % 1 or 1.0) / 2) % 1
 
 

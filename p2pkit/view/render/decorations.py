@@ -60,9 +60,9 @@ def reach(look: NodeLook, radius: float) -> float:
     return max(cell_bounds(look, (0, 0), radius))
 
 
-def cell_bounds(look: NodeLook, at: Position, radius: float) -> tuple[float, ...]:
+def cell_bounds(look: NodeLook, center: Position, radius: float) -> tuple[float, ...]:
     """Return the pixels that a node's cells cover: left, top, right, bottom."""
-    (x, y) = at
+    (x, y) = center
     rows = ceil(len(look.cells) / CELLS_PER_ROW)
     half_width = CELL_PX * min(len(look.cells), CELLS_PER_ROW) / 2
     top = y + radius + RING_PX * len(look.rings) + 3

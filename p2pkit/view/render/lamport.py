@@ -501,7 +501,7 @@ def nice_step(least: float) -> float:
 
     Examples
     --------
-    >>> [nice_step(one) for one in (0.3, 1.0, 17.0)]
+    >>> [nice_step(least) for least in (0.3, 1.0, 17.0)]
     [0.5, 1.0, 20.0]
     """
     power = 10.0 ** floor(log10(least))

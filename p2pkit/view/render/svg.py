@@ -280,8 +280,8 @@ class Drawing:
             _square(point, self.radii[name]) for name, point in self.points.items()
         )
 
-        def covered(at: Position) -> int:
-            return sum(_overlap(_square(at, 8), box) for box in boxes)
+        def covered(spot: Position) -> int:
+            return sum(_overlap(_square(spot, 8), box) for box in boxes)
 
         for line in path:
             spots = (_point_on_curve(self.curve(line), t) for t in NUMBER_POSITIONS)
@@ -382,7 +382,7 @@ def label_bounds(label: Label) -> tuple[float, float, float, float]:
 
 
 def labels_on_circle(
-    dots: Sequence[NodeMarker], at: dict[str, Point], radii: dict[str, float]
+    dots: Sequence[NodeMarker], centers: dict[str, Point], radii: dict[str, float]
 ) -> list[Label]:
     """Return the labels of dots on a circle, or none if they do not all fit."""
     named = sorted(
@@ -390,7 +390,7 @@ def labels_on_circle(
     )
     if not named:
         return []
-    rims = [dist(at[dot.name], (CENTER, CENTER)) for dot in named]
+    rims = [dist(centers[dot.name], (CENTER, CENTER)) for dot in named]
     radius = max(rims) + max(radii[d.name] for d in named) + LABEL_GAP
     turns = [angle_in_turns(dot.place) for dot in named]
     gaps = [_label_angle(dot, radius) for dot in named]
@@ -402,7 +402,7 @@ def labels_on_circle(
     out = radius + (10.0 if any(far) else 0.0)
     labels = []
     for dot, turn, is_moved in zip(named, moved, far, strict=True):
-        leader = (at[dot.name], _polar(turn, out - 3)) if is_moved else None
+        leader = (centers[dot.name], _polar(turn, out - 3)) if is_moved else None
         x, y = _polar(turn, out)
         across = sin(2 * pi * turn)
         anchor = "start" if across > 0.5 else "end" if across < -0.5 else "middle"
@@ -429,7 +429,7 @@ def _polar(turn: float, radius: float, center: Point = (CENTER, CENTER)) -> Poin
 
 def labels_below_row(
     dots: Sequence[NodeMarker],
-    at: dict[str, Point],
+    centers: dict[str, Point],
     radii: dict[str, float],
     step: float,
 ) -> list[Label]:
@@ -438,7 +438,7 @@ def labels_below_row(
     is_tight = any(CHAR_WIDTH * len(dot.label) + 2 > step for dot in named)
     labels: list[Label] = []
     for dot in named:
-        x, y = at[dot.name][0], at[dot.name][1] + radii[dot.name] + 5
+        x, y = centers[dot.name][0], centers[dot.name][1] + radii[dot.name] + 5
         if not is_tight:
             labels.append(Label(dot.label, x, y + LINE_HEIGHT, "middle"))
         elif all(abs(x - other.x) >= LINE_HEIGHT - 1 for other in labels):
@@ -448,18 +448,20 @@ def labels_below_row(
 
 def labels_beside_dots(
     dots: Sequence[NodeMarker],
-    at: dict[str, Point],
+    centers: dict[str, Point],
     radii: dict[str, float],
     obstacles: Iterable[Sequence[float]],
 ) -> list[Label]:
     """Return the labels that fit next to their dots without overlapping."""
-    taken = [*obstacles, *(_square(at[dot.name], radii[dot.name]) for dot in dots)]
+    taken = [*obstacles, *(_square(centers[dot.name], radii[dot.name]) for dot in dots)]
     labels: list[Label] = []
     # Label the nodes of a path first, since the reader looks for those.
     for dot in sorted(
         (dot for dot in dots if dot.label), key=lambda dot: -dot.ring_width
     ):
-        for label in _label_candidates(dot.label, at[dot.name], radii[dot.name] + 3):
+        for label in _label_candidates(
+            dot.label, centers[dot.name], radii[dot.name] + 3
+        ):
             box = label_bounds(label)
             if not any(_overlap(box, other) for other in taken):
                 taken.append(box)
@@ -473,8 +475,8 @@ def _overlap(a: Sequence[float], b: Sequence[float]) -> bool:
     return a[0] < b[2] and b[0] < a[2] and a[1] < b[3] and b[1] < a[3]
 
 
-def _label_candidates(text: str, at: Point, away: float) -> list[Label]:
-    x, y = at
+def _label_candidates(text: str, center: Point, away: float) -> list[Label]:
+    x, y = center
     slant = away * 0.8
     return [
         Label(text, x + away, y + 4, "start"),
@@ -606,8 +608,8 @@ def _hop_svg(line: Line, drawing: Drawing) -> str:
     )
 
 
-def _hop_number_svg(line: Line, at: Position) -> str:
-    x, y = at
+def _hop_number_svg(line: Line, center: Position) -> str:
+    x, y = center
     return (
         f'<circle cx="{x:.1f}" cy="{y:.1f}" r="8" fill="#fff" stroke="{line.color}"/>'
         f'<text x="{x:.1f}" y="{y + 3.5:.1f}" font-size="10" text-anchor="middle">'
@@ -626,9 +628,11 @@ def _node_svg(dot: NodeMarker, drawing: Drawing) -> str:
     return node
 
 
-def shape(kind: str, at: Position, radius: float, style: str, title: str = "") -> str:
+def shape(
+    kind: str, center: Position, radius: float, style: str, title: str = ""
+) -> str:
     """Return the SVG element for a node's shape; `title` is its tooltip."""
-    x, y = at
+    x, y = center
     inside = f"><title>{title}</title></" if title else "></"
     if kind == "square":
         corner = f'x="{x - radius:.1f}" y="{y - radius:.1f}"'
@@ -637,7 +641,7 @@ def shape(kind: str, at: Position, radius: float, style: str, title: str = "") -
     if kind in SHAPE_POLYGONS:
         factors, turned = SHAPE_POLYGONS[kind]
         corners = (
-            _polar(i / len(factors) + turned, radius * factor, at)
+            _polar(i / len(factors) + turned, radius * factor, center)
             for i, factor in enumerate(factors)
         )
         points = " ".join(f"{a:.1f},{b:.1f}" for a, b in corners)
@@ -662,8 +666,8 @@ def _leader_line(begin: Point, end: Point) -> str:
     return f'<path d="M{x1:.1f} {y1:.1f}L{x2:.1f} {y2:.1f}" stroke="#aaaaaa"/>'
 
 
-def _cross_svg(at: Position, arm: float, color: str, width: float) -> str:
-    x, y = at
+def _cross_svg(center: Position, arm: float, color: str, width: float) -> str:
+    x, y = center
     return (
         f'<path d="M{x - arm:.1f} {y - arm:.1f}l{2 * arm:.1f} {2 * arm:.1f}'
         f'm0 {-2 * arm:.1f}l{-2 * arm:.1f} {2 * arm:.1f}" '
@@ -715,8 +719,8 @@ def _legend_symbol(spot: LegendSlot) -> str:
     return shape(mark, center, 6, f'fill="{color}" stroke="#333"')
 
 
-def _legend_line(at: Position, color: str, width: float, dashes: str) -> str:
-    x, y = at
+def _legend_line(center: Position, color: str, width: float, dashes: str) -> str:
+    x, y = center
     ends = f'x1="{x - 10:.0f}" y1="{y:.0f}" x2="{x + 10:.0f}" y2="{y:.0f}"'
     return f'<line {ends} stroke="{color}" stroke-width="{width:g}"{_dashes(dashes)}/>'
 

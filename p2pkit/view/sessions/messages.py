@@ -130,9 +130,9 @@ selected node, or two space-separated names for a link; whether to draw dead nod
 class Settings:
     """The settings of one view."""
 
-    def __init__(self, **given: Any) -> None:
+    def __init__(self, **settings: Any) -> None:
         self._values = dict(DEFAULTS)
-        self.change(given)
+        self.change(settings)
 
     def __getitem__(self, name: str) -> Any:
         return self._values[name]
