@@ -33,28 +33,30 @@ def _manifests() -> list[dict[str, dict[str, str]]]:
 def _installed_entry_points() -> list[Any]:
     from importlib.metadata import entry_points
 
-    found = entry_points()
-    groups = [one for one in found.groups if one.startswith("p2pkit.")]
-    return [one for group in groups for one in found.select(group=group)]
+    points = entry_points()
+    groups = [group for group in points.groups if group.startswith("p2pkit.")]
+    return [point for group in groups for point in points.select(group=group)]
 
 
 def bundled_targets(group: str) -> dict[str, str]:
     """Return the ``module:name`` targets of the add-ons inside p2pkit, by name."""
-    return {k: v for one in _manifests() for k, v in one.get(group, {}).items()}
+    return {
+        k: v for manifest in _manifests() for k, v in manifest.get(group, {}).items()
+    }
 
 
 def installed(group: str) -> dict[str, list[str]]:
     """Return the targets of other packages, by name; several if packages disagree.
 
-    This takes some 30 ms,
-    so look in `bundled_targets` first. Its names cannot be replaced.
+    This takes about 30 ms, so look in `bundled_targets` first. Other packages cannot
+    replace a bundled name.
     """
-    found: dict[str, list[str]] = {}
-    for one in _installed_entry_points():
-        is_new = one.group == group and one.value not in found.get(one.name, ())
-        if is_new and one.name not in bundled_targets(group):
-            found.setdefault(one.name, []).append(one.value)
-    return dict(sorted(found.items()))
+    targets: dict[str, list[str]] = {}
+    for point in _installed_entry_points():
+        is_new = point.group == group and point.value not in targets.get(point.name, ())
+        if is_new and point.name not in bundled_targets(group):
+            targets.setdefault(point.name, []).append(point.value)
+    return dict(sorted(targets.items()))
 
 
 def names(group: str) -> list[str]:

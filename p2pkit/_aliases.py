@@ -434,10 +434,10 @@ class AliasFinder:
             return None
         if MODULES.get(name) == "":
             return ModuleSpec(name, self, is_package=True)  # type: ignore[arg-type]
-        if (new := resolve(name)) == name or (found := find_spec(new)) is None:
+        if (new := resolve(name)) == name or (new_spec := find_spec(new)) is None:
             return None
-        spec = ModuleSpec(name, self, origin=found.origin)  # type: ignore[arg-type]
-        spec.submodule_search_locations = found.submodule_search_locations
+        spec = ModuleSpec(name, self, origin=new_spec.origin)  # type: ignore[arg-type]
+        spec.submodule_search_locations = new_spec.submodule_search_locations
         return spec
 
     def create_module(self, spec: ModuleSpec) -> None:

@@ -30,8 +30,10 @@ def commit(root: Path = Path(__file__).parents[1]) -> str:
         return "unknown"
     head, *lines = done.stdout.decode(errors="replace").split("\0")
     is_modified = any(line.startswith(("1 ", "2 ", "u ", *SHIPPED)) for line in lines)
-    found = head.removeprefix("# branch.oid ")
-    return "unknown" if found == "(initial)" else found + ", modified" * is_modified
+    revision = head.removeprefix("# branch.oid ")
+    return (
+        "unknown" if revision == "(initial)" else revision + ", modified" * is_modified
+    )
 
 
 def origin() -> dict[str, str]:

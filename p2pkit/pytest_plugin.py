@@ -94,10 +94,10 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
     marker = metafunc.definition.get_closest_marker("seeds")
     # Without our fixture, the marker is the project's own.
     if marker is not None and "cluster_seed" in metafunc.fixturenames:
-        given = next(iter((*marker.args, *marker.kwargs.values())), None)
-        seeds = metafunc.config.getoption("--p2pkit-seeds") or given
+        count = next(iter((*marker.args, *marker.kwargs.values())), None)
+        seeds = metafunc.config.getoption("--p2pkit-seeds") or count
         if not isinstance(seeds, int) or seeds < 1:  # pytest would skip the test
-            reason = f"pytest.mark.seeds takes a count of at least 1, not {given!r}"
+            reason = f"pytest.mark.seeds takes a count of at least 1, not {count!r}"
             pytest.fail(reason, pytrace=False)
         metafunc.parametrize("cluster_seed", range(seeds), ids="seed{}".format)
 
@@ -140,10 +140,10 @@ def _cluster_factory(stack: ExitStack, **defaults: Any) -> MakeCluster:
     from p2pkit.cluster.keywords import resolve, unambiguous
 
     def make(protocol: type[Any], *args: Any, **options: Any) -> Cluster:
-        given = {"progress": "none", **defaults}
-        given |= resolve(Cluster.__init__, protocol, options)
-        given = unambiguous(Cluster.__init__, protocol, given)
-        return stack.enter_context(Cluster(protocol, *args, **given))
+        keywords = {"progress": "none", **defaults}
+        keywords |= resolve(Cluster.__init__, protocol, options)
+        keywords = unambiguous(Cluster.__init__, protocol, keywords)
+        return stack.enter_context(Cluster(protocol, *args, **keywords))
 
     return make
 
@@ -156,7 +156,7 @@ def pytest_runtest_makereport(
     results = _check_results(item) if call.when == "call" else []
     if results and _is_check_cell(item):
         # These reach the JUnit report, also with --nbval-lax.
-        item.user_properties += [(_CHECK, json.dumps(one)) for one, _ in results]
+        item.user_properties += [(_CHECK, json.dumps(check)) for check, _ in results]
     outcome = yield
     report = outcome.get_result()
     error = call.excinfo.value if call.excinfo else None

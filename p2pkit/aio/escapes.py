@@ -58,7 +58,7 @@ def program_loop() -> NodeLoop | None:
 
 
 _PACKAGE_DIR = os.path.dirname(os.path.dirname(__file__)) + os.sep
-_SITE_DIRS = tuple({sysconfig.get_path(one) for one in ("purelib", "platlib")})
+_SITE_DIRS = tuple({sysconfig.get_path(name) for name in ("purelib", "platlib")})
 _STDLIB_DIRS = (sysconfig.get_path("stdlib"), "<frozen")
 
 

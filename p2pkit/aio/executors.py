@@ -39,7 +39,7 @@ class Executors:
         """Queue a call, and return the future of its result."""
         inner = getattr(func, "args", None) or (func,)  # `to_thread` passes a partial
         inputs = (sys.stdin, getattr(sys.stdin, "buffer", sys.stdin))
-        if any(getattr(inner[0], "__self__", self) is one for one in inputs):
+        if any(getattr(inner[0], "__self__", self) is stream for stream in inputs):
             refuse("reading stdin", "pass the input to a method of the adapter")
         if getattr(executor, "_shutdown", False):
             reason = "cannot schedule new futures after shutdown"

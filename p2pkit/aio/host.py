@@ -80,14 +80,14 @@ class Host:
     def resolve(self, name: str | bytes) -> str:
         """Return the IPv4 address of a name or address; raise `socket.gaierror`."""
         name = name.decode() if isinstance(name, bytes) else name
-        found = self.names.get(name) or self.names.get(name.lower(), name) or ANY_HOST
-        if _parse_ipv4(found) is None:
+        ip = self.names.get(name) or self.names.get(name.lower(), name) or ANY_HOST
+        if _parse_ipv4(ip) is None:
             reason = (
                 f"cannot resolve {name!r} in a simulated node: use an IPv4 address, or "
                 "add the name to the adapter's self.hosts"
             )
             raise socket.gaierror(socket.EAI_NONAME, reason)
-        return found
+        return ip
 
     def destination(self, address: Any) -> Address:
         """Resolve and validate the destination address of a packet."""

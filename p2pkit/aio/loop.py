@@ -363,8 +363,8 @@ class NodeLoop(selector_events.BaseSelectorEventLoop):
         if self.is_dead:
             return
         if is_expected(error, self.expected):
-            seen = Crashed.of(error)
-            event = BackgroundError(seen.error, seen.where)
+            crash = Crashed.of(error)
+            event = BackgroundError(crash.error, crash.where)
             self.after_turn.append(partial(self._ctx.emit, event))
         else:
             self.fail(error)

@@ -162,8 +162,8 @@ class AsyncioNode(Protocol):
         if (folder := self._aio.folder) is None:
             return b""
         files = {
-            name: one.read_bytes() if isinstance(one, Path) else one
-            for name, one in list_folder(folder).items()
+            name: content.read_bytes() if isinstance(content, Path) else content
+            for name, content in list_folder(folder).items()
         }
         return msgspec.msgpack.encode(files)
 

@@ -34,8 +34,8 @@ def select_now(
     if timeout != 0:
         refuse(*WAIT_REFUSAL)
     return (
-        [one for one in reading if loop.socket_of(_descriptor(one)).is_ready(0)],
-        [one for one in writing if loop.socket_of(_descriptor(one)).is_ready(1)],
+        [file for file in reading if loop.socket_of(_descriptor(file)).is_ready(0)],
+        [file for file in writing if loop.socket_of(_descriptor(file)).is_ready(1)],
         [],
     )
 
@@ -67,13 +67,13 @@ class Poll:
         """Return the descriptors that are ready, each with its events."""
         if timeout != 0:
             refuse(*WAIT_REFUSAL)
-        found = []
+        ready = []
         for fd, mask in self._masks.items():
             if (sock := self._loop.host.sockets.get(fd)) is None:
-                found.append((fd, select.POLLNVAL))
+                ready.append((fd, select.POLLNVAL))
                 continue
             ways = sock.is_ready(0) * select.POLLIN | sock.is_ready(1) * select.POLLOUT
             always = bool(sock.error) * select.POLLERR | sock.is_down() * select.POLLHUP
             if events := ways & mask | always:
-                found.append((fd, events))
-        return found
+                ready.append((fd, events))
+        return ready

@@ -146,7 +146,7 @@ class Process:
         if not self._is_started:
             return self._before_start(name)
         if name == "neighbors":
-            return loop.enter(lambda: [self._edge(one) for one in call()])
+            return loop.enter(lambda: [self._edge(neighbor) for neighbor in call()])
         if name in ("inspect", "save"):
             return loop.enter(call)
         operation: Operation[Any] = Operation(name)

@@ -136,10 +136,10 @@ class SimSocket(socket.socket):
     def address_of(self, address: Any) -> Address:
         """Return the address of a peer, and bind this socket if it has no port yet."""
         self._require_ipv4()
-        found = self.host.destination(address)
+        destination = self.host.destination(address)
         if not self.local[1]:
             self.local = ANY_HOST, self.host.bind(self, 0)
-        return found
+        return destination
 
     def set_peer(self, peer: Address) -> None:
         """Connect to `peer`, from the interface that reaches it."""

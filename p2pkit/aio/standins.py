@@ -165,25 +165,33 @@ class _Installation:
     def _search(self) -> None:
         self._patches = []
         stand_ins = [StandIn(*pair) for pair in _clock_fakes()]
-        stand_ins += [ProgramStandIn(*x) for x in (*_random_fakes(), *_system_fakes())]
-        originals = [one.__wrapped__ for one in stand_ins]
-        new: dict[int, Any] = {id(one.__wrapped__): one for one in stand_ins}
-        closures = (getattr(one._fake, "__closure__", None) or () for one in stand_ins)
+        stand_ins += [
+            ProgramStandIn(*pair) for pair in (*_random_fakes(), *_system_fakes())
+        ]
+        originals = [stand_in.__wrapped__ for stand_in in stand_ins]
+        new: dict[int, Any] = {
+            id(stand_in.__wrapped__): stand_in for stand_in in stand_ins
+        }
+        closures = (
+            getattr(stand_in._fake, "__closure__", None) or () for stand_in in stand_ins
+        )
         kept = {id(cell) for closure in closures for cell in closure}
         kind = datetime.datetime
         methods = {"now": now, "utcnow": utcnow}
         was_frozen = gc.get_freeze_count()  # frozen objects are hidden from the search
         gc.unfreeze()
         bound = [  # each `datetime.now` that a program has stored is a separate object
-            one
-            for one in gc.get_referrers(kind)
-            if type(one) is BuiltinFunctionType and one.__name__ in methods
+            referrer
+            for referrer in gc.get_referrers(kind)
+            if type(referrer) is BuiltinFunctionType and referrer.__name__ in methods
         ]
-        new |= {id(one): MethodType(methods[one.__name__], kind) for one in bound}
-        found = list(patches.of_holders([*bound, *originals], new, kept))
+        new |= {
+            id(method): MethodType(methods[method.__name__], kind) for method in bound
+        }
+        holder_patches = list(patches.of_holders([*bound, *originals], new, kept))
         if was_frozen:
             gc.freeze()
-        self._patches = [*found, *_datetime_patches(), *_class_patches()]
+        self._patches = [*holder_patches, *_datetime_patches(), *_class_patches()]
         self._watched = [kind, *originals]
 
 
@@ -284,14 +292,19 @@ def _sync_fake(real: Fake) -> Fake:
 
 
 def _all_tasks(real: Fake, own: NodeLoop, loop: Any = None) -> set[Any]:
-    direct = [one for one in real(own) if one not in own.tasks]  # by `asyncio.Task()`
-    return {one for one in (*own.tasks, *direct) if not one.done()}
+    direct = [
+        task for task in real(own) if task not in own.tasks
+    ]  # by `asyncio.Task()`
+    return {task for task in (*own.tasks, *direct) if not task.done()}
 
 
 def _as_completed(real: Fake, loop: NodeLoop, fs: Any, **options: Any) -> Any:
     """Start the coroutines in the given order; asyncio's order is arbitrary."""
     if not (asyncio.isfuture(fs) or asyncio.iscoroutine(fs)):
-        fs = [asyncio.ensure_future(one, loop=loop) for one in dict.fromkeys(fs)]
+        fs = [
+            asyncio.ensure_future(awaitable, loop=loop)
+            for awaitable in dict.fromkeys(fs)
+        ]
     return real(fs, **options)
 
 
@@ -361,17 +374,17 @@ def _datetime_patches() -> Iterator[patches.Patch]:
 
 def stable_hash(self: Any) -> int:
     """Hash by order of first use, not address, so set order is deterministic."""
-    found: int
+    serial: int
     try:  # bypass a subclass's `__getattr__` and `__setattr__`
-        found = object.__getattribute__(self, "_stable_hash")
+        serial = object.__getattribute__(self, "_stable_hash")
     except AttributeError:
         loop = running.loop
-        found = next(loop.serials) if loop else object.__hash__(self)
+        serial = next(loop.serials) if loop else object.__hash__(self)
         try:
-            object.__setattr__(self, "_stable_hash", found)
+            object.__setattr__(self, "_stable_hash", serial)
         except AttributeError:  # it has only slots
             return object.__hash__(self)
-    return found
+    return serial
 
 
 def _limit_reads(reader: Any) -> None:
@@ -485,7 +498,7 @@ def _class_patches() -> list[patches.Patch]:
         asyncio.BaseProtocol, asyncio.BaseTransport, asyncio.StreamWriter,
         asyncio.StreamReader, asyncio.Queue, asyncio.Event, gathering,
     )  # fmt: skip
-    changes += [(one, "__hash__", stable_hash) for one in in_sets]
+    changes += [(kind, "__hash__", stable_hash) for kind in in_sets]
     return [patches.of_attribute(*change) for change in changes]
 
 

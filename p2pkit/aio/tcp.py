@@ -182,10 +182,10 @@ class TcpSocket(SimSocket):
         if len(data) > len(early.get(seq, b"")) and seq < self._read + WINDOW_BYTES:
             early[seq] = data
         if seq <= self._received:
-            for at in sorted(early):
-                if at > self._received:
+            for start in sorted(early):
+                if start > self._received:
                     break
-                self._inbox += early.pop(at)[self._received - at :]
+                self._inbox += early.pop(start)[self._received - start :]
                 self._received = self._read + len(self._inbox)
 
     def is_readable(self) -> bool:

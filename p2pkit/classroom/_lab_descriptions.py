@@ -95,8 +95,8 @@ def _key_of(node: Actor, text: str) -> int:
 def lookup(node: Actor, word: str = "hello") -> Script:
     """Find the nodes that are responsible for the hash of a word."""
     key = _key_of(node, word)
-    found = yield node.lookup(key)
-    contacts = [found] if isinstance(found, Contact) else found[:3]
+    responsible = yield node.lookup(key)
+    contacts = [responsible] if isinstance(responsible, Contact) else responsible[:3]
     names = listed(node.stage.name_of(peer.address) for peer in contacts)
     shown = short(key, node.stage.config.id_bits)
     return f"{node} looked up {shown} and found {names}."
@@ -109,8 +109,8 @@ def put(node: Actor, value: str = "hello") -> Script:
 
 def get(node: Actor, value: str = "hello") -> Script:
     """Fetch the value stored under the hash of this text."""
-    found = yield node.get(_key_of(node, value))
-    return f"{node}'s get returned {found!r}."
+    fetched = yield node.get(_key_of(node, value))
+    return f"{node}'s get returned {fetched!r}."
 
 
 def _successors(node: Any) -> list[Contact]:

@@ -108,7 +108,7 @@ def listing(name: str, part: str | None = None) -> Listing:
         reason = f"{name} has no {part!r}; it has {', '.join(parts) or 'no parts'}"
         raise LabError(reason)
     node = parts[part]
-    first = min(one.lineno for one in (node, *node.decorator_list))
+    first = min(syntax.lineno for syntax in (node, *node.decorator_list))
     lines = source.splitlines()[first - 1 : node.end_lineno]
     return Listing(f"{name}: {part}", path, first, "\n".join(lines) + "\n")
 
@@ -145,12 +145,12 @@ def _definitions(path: Path, spellings: list[str]) -> Iterator[tuple[str, str]]:
     if here and path.stem != "__main__":  # it would run
         for spelling in spellings:
             with suppress(AttributeError, ImportError, ValueError):  # no such part
-                found = resolve_name(
+                definition = resolve_name(
                     spelling if spelling.startswith("p2pkit.") else f"{here}:{spelling}"
                 )
-                found = getattr(found, "fget", found)
-                module = found.__module__
-                name = found.__qualname__
+                definition = getattr(definition, "fget", definition)
+                module = definition.__module__
+                name = definition.__qualname__
                 if module.startswith("p2pkit.") and (module, name) != (here, spelling):
                     yield module, name
 
@@ -165,10 +165,10 @@ def _path_of(name: str) -> Path | None:
         full = packages[first] + dot + rest
     is_dotted_name = all(piece.isidentifier() for piece in full.split("."))
     try:
-        found = find_spec(full) if is_dotted_name else None
+        spec = find_spec(full) if is_dotted_name else None
     except ModuleNotFoundError:
-        found = None
-    return Path(found.origin) if found and found.origin else None
+        spec = None
+    return Path(spec.origin) if spec and spec.origin else None
 
 
 def _class_of(name: str) -> tuple[Path, str]:
@@ -206,10 +206,10 @@ Part = ast.ClassDef | ast.FunctionDef | ast.AsyncFunctionDef
 
 
 def _parts(tree: ast.AST, prefix: str = "") -> dict[str, Part]:
-    found: dict[str, Part] = {}
+    parts: dict[str, Part] = {}
     for node in ast.iter_child_nodes(tree):
         if isinstance(node, Part):
-            found[prefix + node.name] = node
+            parts[prefix + node.name] = node
             if isinstance(node, ast.ClassDef):
-                found |= _parts(node, f"{prefix}{node.name}.")
-    return found
+                parts |= _parts(node, f"{prefix}{node.name}.")
+    return parts

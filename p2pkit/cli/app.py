@@ -62,7 +62,7 @@ def build(chosen: str | None = None) -> typer.Typer:
             if name == "node":
                 command = _with_options(command, loaded(_addons.NODE_OPTIONS))
             elif name == "get":
-                kinds = "; ".join(one.kinds for one in handlers())
+                kinds = "; ".join(handler.kinds for handler in handlers())
                 text = f"{text}\n\nIt accepts {kinds or 'nothing without an add-on'}."
             settings = getattr(command, "context_settings", None)
             app.command(name, help=text, context_settings=settings)(command)
@@ -84,7 +84,13 @@ def _with_options(
 ) -> Callable[..., None]:
     """Return `command` with a signature that has `options` in place of ``**kwargs``."""
     *own, _ = inspect.signature(command, eval_str=True).parameters.values()
-    taken = {one.name for one in own} | {"id", "set", "help", "plan", *keyword.kwlist}
+    taken = {parameter.name for parameter in own} | {
+        "id",
+        "set",
+        "help",
+        "plan",
+        *keyword.kwlist,
+    }
     for name, declared in list(options.items()):
         if name.isidentifier() and name not in taken:
             kind = inspect.Parameter.KEYWORD_ONLY
@@ -98,7 +104,7 @@ def _with_options(
         command(**given)
 
     vars(run)["__signature__"] = inspect.Signature(own)
-    run.__annotations__ = {one.name: one.annotation for one in own}
+    run.__annotations__ = {parameter.name: parameter.annotation for parameter in own}
     return run
 
 
@@ -116,6 +122,6 @@ def main() -> None:
         say(f"p2pkit {__version__} (commit {commit()})")
         return
     try:
-        build(next((one for one in sys.argv[1:] if one[:1] != "-"), ""))()
+        build(next((arg for arg in sys.argv[1:] if arg[:1] != "-"), ""))()
     except KeyboardInterrupt:
         raise SystemExit(EXIT_INTERRUPTED) from None

@@ -136,11 +136,13 @@ def node(
 
     plan = NodePlan.of(protocol, listen, bootstrap, settings, k, allow_outside)
     for name, declared in loaded(NODE_OPTIONS).items():
-        if ADDRESS in (getattr(one, "metavar", "") for one in get_args(declared)):
-            given = registered[name]
-            is_list = isinstance(given, list | tuple)
+        if ADDRESS in (
+            getattr(annotation, "metavar", "") for annotation in get_args(declared)
+        ):
+            typed = registered[name]
+            is_list = isinstance(typed, list | tuple)
             parse = plan.address
-            registered[name] = [*map(parse, given)] if is_list else parse(given)
+            registered[name] = [*map(parse, typed)] if is_list else parse(typed)
     options = {"share": share, "http": plan.address(http), "state": state}
     run_node(plan, node_id, seed, **options, **registered)
 
@@ -171,9 +173,11 @@ def get(
 
     Existing data is verified and kept, so the same command resumes a download.
     """
-    handler = next((one for one in handlers() if one.accepts(what)), None)
+    handler = next(
+        (candidate for candidate in handlers() if candidate.accepts(what)), None
+    )
     if handler is None:
-        kinds = "; ".join(one.kinds for one in handlers())
+        kinds = "; ".join(candidate.kinds for candidate in handlers())
         remedy = f"give {kinds}" if kinds else "install one, such as BitTorrent"
         fail(f"no add-on downloads {what!r}: {remedy}")
     from p2pkit.protocols.registry import load
@@ -270,7 +274,11 @@ def capture(
     options: dict[str, Any] = {"nodes": nodes, "processes": processes}
     options |= {"network": network, "seed": seed, "strict": strict}
     sources = {option: context.get_parameter_source(option) for option in options}
-    flags = [f"--{x}" for x, at in sources.items() if at and at.name == "COMMANDLINE"]
+    flags = [
+        f"--{name}"
+        for name, origin in sources.items()
+        if origin and origin.name == "COMMANDLINE"
+    ]
     if protocol is not None:
         options |= {"source": source, "overwrite": overwrite}
         capture_cluster(protocol, verb, args or (), seconds, out, **options)

@@ -102,8 +102,8 @@ class SceneSwitcher:
         _announce(view.cluster, self._first, self._cli_names[self._first], view.url)
         # Last, because it imports every protocol.
         scenes = _by_topic(self._cli_names)
-        titles = {name: one.title for name, one in scenes.items()}
-        topics = {name: one.topic for name, one in scenes.items()}
+        titles = {name: scene.title for name, scene in scenes.items()}
+        topics = {name: scene.topic for name, scene in scenes.items()}
         view.offer(titles, self._first, self._switch, topics)
         return view
 
@@ -142,13 +142,18 @@ class SceneSwitcher:
 
 def _by_topic(cli_names: Mapping[str, str]) -> dict[str, Description]:
     """Return the description of each scene, sorted by topic and title."""
-    found = {}
+    descriptions = {}
     for name, typed in cli_names.items():
         try:
-            found[name] = describe(find_scene(typed)[1])
+            descriptions[name] = describe(find_scene(typed)[1])
         except P2PError:  # a broken add-on; choosing it in the menu shows the error
-            found[name] = Description(title=name)
-    return dict(sorted(found.items(), key=lambda x: (x[1].topic, x[1].title.lower())))
+            descriptions[name] = Description(title=name)
+    return dict(
+        sorted(
+            descriptions.items(),
+            key=lambda pair: (pair[1].topic, pair[1].title.lower()),
+        )
+    )
 
 
 def _show(view: LiveView, cluster: Cluster) -> None:
@@ -184,8 +189,8 @@ def join_command(
     """
     kind = find(protocol)[1]
     words = example_call(kind)
-    for one in [address, *others][: getattr(kind, "min_contacts", 1)]:
-        words += ["--bootstrap", format_address(one)]
+    for contact in [address, *others][: getattr(kind, "min_contacts", 1)]:
+        words += ["--bootstrap", format_address(contact)]
     for name, value in (options or {}).items():
         if name in kind.Config.__struct_fields__:
             text = value if isinstance(value, str) else json.dumps(value)
@@ -195,7 +200,7 @@ def join_command(
 
 def example_call(kind: type[Any]) -> list[str]:
     """Return CLI arguments for an example call, with ``--stay`` if it needs time."""
-    verb = next((one for one in EXAMPLE_METHODS if hasattr(kind, one)), "neighbors")
+    verb = next((name for name in EXAMPLE_METHODS if hasattr(kind, name)), "neighbors")
     method = getattr(kind, verb)
     parameters = list(_inspect.signature(method).parameters.values())[1:]  # not self
     needed = [

@@ -74,11 +74,11 @@ def open_files() -> ProbeResult:
         return "ok", "no limit is kept on this system", ""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     reach = hard if hard != resource.RLIM_INFINITY else 1 << 30
-    found = f"{soft:,}, may be raised to {'any' if reach == 1 << 30 else f'{hard:,}'}"
+    limits = f"{soft:,}, may be raised to {'any' if reach == 1 << 30 else f'{hard:,}'}"
     if reach < WANTED_FILES:
         advice = "Use more processes for big clusters, or raise it: ulimit -n 4096"
-        return "limited", found, advice
-    return "ok", found, ""
+        return "limited", limits, advice
+    return "ok", limits, ""
 
 
 def private_network() -> ProbeResult:

@@ -83,12 +83,12 @@ def loaded(group: str) -> dict[str, Any]:
 
     A broken add-on must not disable the commands that do not need it.
     """
-    found = {}
+    objects = {}
     for name in _addons.names(group):
         try:
-            found[name] = _addons.load(group, name)
+            objects[name] = _addons.load(group, name)
         except Exception as error:
             if not _is_user_error(error):
                 raise
             warn(str(error))
-    return found
+    return objects

@@ -83,7 +83,7 @@ def fill_kernel_metadata(metadata: dict[str, Any]) -> None:
     name = metadata.get("kernelspec", {}).get("name")
     spec = KernelSpecManager().get_all_specs().get(name, {}).get("spec", {})
     if "ipykernel_launcher" in spec.get("argv", ()):
-        known = {one: spec[one] for one in ("display_name", "language")}
+        known = {key: spec[key] for key in ("display_name", "language")}
         metadata["kernelspec"] = {"name": name, **known}
         metadata["language_info"] = dict(IPythonKernel.language_info)
 
@@ -94,12 +94,12 @@ def _kernel_pids(server: Any) -> set[str]:
     A kernel may be the child of a launcher, as in every virtual environment on Windows.
     """
     kernels = server.kernel_manager
-    found = set()
+    pids = set()
     for name in kernels.list_kernel_ids():
         if pid := getattr(kernels.get_kernel(name).provisioner, "pid", None):
-            found.add(pid)
-            found |= _descendants(pid)
-    return {str(one) for one in found}
+            pids.add(pid)
+            pids |= _descendants(pid)
+    return {str(pid) for pid in pids}
 
 
 def _descendants(pid: int) -> set[int]:
@@ -108,7 +108,7 @@ def _descendants(pid: int) -> set[int]:
         import psutil
 
         with suppress(psutil.Error):  # it has just exited
-            return {one.pid for one in psutil.Process(pid).children(recursive=True)}
+            return {child.pid for child in psutil.Process(pid).children(recursive=True)}
     return set()
 
 
@@ -118,12 +118,14 @@ def update_stills(notebook: Any, folder: Path, running: set[str]) -> None:
     `notebook` is modified in place. `folder` holds the latest stills. `running` holds
     the process ids of the running kernels.
     """
-    outputs = (one for cell in notebook["cells"] for one in cell.get("outputs", ()))
+    outputs = (
+        output for cell in notebook["cells"] for output in cell.get("outputs", ())
+    )
     for data in (output.get("data", {}) for output in outputs):
         is_view = WIDGET in data and STILL in data
-        if not (is_view and (found := STILL_PATTERN.match("".join(data[STILL])))):
+        if not (is_view and (match := STILL_PATTERN.match("".join(data[STILL])))):
             continue
-        view, process = found.groups()
+        view, process = match.groups()
         latest = folder / f"{view}.html"
         if latest.is_file():
             data[STILL] = latest.read_text("utf-8")

@@ -25,10 +25,10 @@ class LinkHandler(NamedTuple):
 @cache
 def handlers() -> list[LinkHandler]:
     """Return the registered handlers, in the order in which they are tried."""
-    found = []
-    for name, one in loaded(LINKS).items():
-        if isinstance(one, LinkHandler):
-            found.append(one)
+    valid = []
+    for name, handler in loaded(LINKS).items():
+        if isinstance(handler, LinkHandler):
+            valid.append(handler)
         else:
             warn(f"an add-on's link {name!r} is ignored: register a LinkHandler for it")
-    return sorted(found, key=lambda one: one.is_fallback)
+    return sorted(valid, key=lambda handler: handler.is_fallback)

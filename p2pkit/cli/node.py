@@ -86,13 +86,20 @@ class NodePlan:
     ) -> NodePlan:
         """Parse the options; raise `LocalProtocolError` if any is invalid."""
         kind = find(protocol)[1]
-        given = [*(pairs or ()), *([f"k={k}"] if k is not None else [])]
+        assignments = [*(pairs or ()), *([f"k={k}"] if k is not None else [])]
         contacts = tuple(parse_address(text) for text in bootstrap or ())
         for contact in contacts:
             require_loopback(contact, outside=outside)
-        at = _listen_address(listen, contacts)
-        require_loopback(at, outside=outside)
-        return cls(protocol, kind, at, contacts, settings(kind.Config, given), outside)
+        address = _listen_address(listen, contacts)
+        require_loopback(address, outside=outside)
+        return cls(
+            protocol,
+            kind,
+            address,
+            contacts,
+            settings(kind.Config, assignments),
+            outside,
+        )
 
     def address(self, text: str | None) -> Address | None:
         """Parse an optional extra listen address, with the same loopback check."""
@@ -149,14 +156,14 @@ def run_node(
 ) -> None:
     """Run a node until a signal arrives, printing its events as JSON lines."""
     number = None if node_id is None else _node_id(node_id)
-    given = {name: value for name, value in options.items() if value not in (None, [])}
+    passed = {name: value for name, value in options.items() if value not in (None, [])}
     declared = describe(plan.protocol_class).service
     prepare: Callable[..., Service] = load(declared, "the service") or _share_files
-    for name in given:
+    for name in passed:
         if name not in _inspect.signature(prepare).parameters:
             reason = f"{plan.protocol} has no use for --{name}: leave it out"
             raise LocalProtocolError(reason)
-    service = prepare(plan, **given)
+    service = prepare(plan, **passed)
     # A node that talks to real clients needs unpredictable transaction ids.
     start = secrets.randbits(64) if seed is None else seed
     run_loop(lambda: _serve(plan, number, start, service))
@@ -375,13 +382,13 @@ def _source_address(address: Address) -> str:
 
 def find_method(protocol: str, kind: type[Any], verb: str) -> Callable[..., Any]:
     """Return the named method, or raise an error that lists the available ones."""
-    visible = (one for one in public_methods(kind) if one not in INTERNAL_METHODS)
-    verbs = [one for one in visible if not one.startswith("on_")]
+    visible = (name for name in public_methods(kind) if name not in INTERNAL_METHODS)
+    verbs = [name for name in visible if not name.startswith("on_")]
     if verb not in verbs:
         reason = f"{protocol} has no method {verb!r}; it has {', '.join(verbs)}"
         raise LocalProtocolError(reason)
-    found: Callable[..., Any] = getattr(kind, verb)
-    return found
+    method: Callable[..., Any] = getattr(kind, verb)
+    return method
 
 
 def returns_operation(verb: Callable[..., Any]) -> bool:
@@ -518,13 +525,13 @@ def _bytes_to_json(data: bytes) -> str | dict[str, str]:
 
 
 def _fields(struct: msgspec.Struct) -> dict[str, Any]:
-    found = {}
+    fields = {}
     for name in struct.__struct_fields__:
         value = getattr(struct, name)
         if isinstance(value, float) and name.endswith("_s"):
             value = round(value, TIME_DECIMALS)
-        found[name] = _ids(value) if name in ID_FIELDS else to_json(value)
-    return found
+        fields[name] = _ids(value) if name in ID_FIELDS else to_json(value)
+    return fields
 
 
 def _ids(value: Any) -> Any:
@@ -625,8 +632,8 @@ def _parse_key(text: str) -> Id:
 
 
 def _parse_contact(text: str) -> Contact:
-    digits, at, address = text.partition("@")
-    if not at:
+    digits, separator, address = text.partition("@")
+    if not separator:
         reason = "a contact is written ID@HOST:PORT, its id as 40 hexadecimal digits"
         raise ValueError(reason)
     return Contact(_parse_key(digits), parse_address(address))

@@ -34,18 +34,18 @@ def aliased(hint: Any) -> Any:
     except NameError:
         return Any
     parameters = getattr(hint, "__type_params__", ())
-    given = get_args(hint)
+    arguments = get_args(hint)
     is_plain = all(type(parameter) is TypeVar for parameter in parameters)
-    if value is None or not (is_plain and len(parameters) == len(given) > 0):
+    if value is None or not (is_plain and len(parameters) == len(arguments) > 0):
         return value
     names = (parameter.__name__ for parameter in parameters)
-    return substituted(value, dict(zip(names, given, strict=True)))
+    return substituted(value, dict(zip(names, arguments, strict=True)))
 
 
 def substituted(hint: Any, types: dict[str, Any]) -> Any:
     """Replace the type variables in a hint; `types` has them by name."""
     holder: Any = GenericAlias(tuple, (hint,))  # a bare variable has no subscript
-    given = tuple(
+    arguments = tuple(
         types.get(parameter.__name__, parameter) for parameter in holder.__parameters__
     )
-    return get_args(holder[given])[0] if given else hint
+    return get_args(holder[arguments])[0] if arguments else hint

@@ -21,7 +21,7 @@ _MACHINERY = ("ctx", "receive", "_async_tasks", "_AsyncMethods__rpc")
 
 
 def holds_any(roots: Iterable[object], calls: Sequence[object]) -> bool | None:
-    """Return whether a call is in these values; None if there are too many to tell."""
+    """Return whether `roots` hold any of `calls`; None if too large to search."""
     wanted = set(map(id, calls))
     seen: set[int] = set()
     values = list(roots)

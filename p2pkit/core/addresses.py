@@ -281,6 +281,6 @@ class Targets:
 
         Raises `ForbiddenTarget` if no node of the cluster listens there.
         """
-        if (found := self.find(address)) is None:
+        if (listener := self.find(address)) is None:
             raise ForbiddenTarget(address)
-        return found
+        return listener

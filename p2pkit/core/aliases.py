@@ -16,7 +16,8 @@ from p2pkit.core.message import Settings
 
 def _resolve_aliases(kind: Any, given: dict[str, Any]) -> dict[str, Any]:
     aliases = kind._aliases
-    is_copy = given.keys() >= kind._base_fields  # of `asdict`; its alias is newer
+    # In a copy made with `asdict`, the alias holds the newer value.
+    is_copy = given.keys() >= kind._base_fields
     given = {k: v for k, v in given.items() if k not in aliases or v is not None}
     for alias, name in aliases.items():
         if alias in given and is_copy:
@@ -38,14 +39,18 @@ class _AcceptsAliases(msgspec.StructMeta):
     _aliases: dict[str, str]
 
     def __new__(mcs, title: str, bases: Any, body: dict[str, Any], **flags: Any) -> Any:
-        aliases = {k: v for x in bases for k, v in getattr(x, "_aliases", {}).items()}
+        aliases = {
+            k: v for base in bases for k, v in getattr(base, "_aliases", {}).items()
+        }
         hints = body.get("__annotations__") or {}
         hints = hints or body.get("__annotate_func__", lambda _: {})(1)  # in 3.14
         # msgspec.defstruct passes slots, and then sets the fields and options itself.
         slots = body.get("__slots__")
         if slots is not None:
             body = {k: v for k, v in body.items() if k != "__slots__"}
-            flags = {x: True for x in ("dict", "weakref") if f"__{x}__" in slots}
+            flags = {
+                flag: True for flag in ("dict", "weakref") if f"__{flag}__" in slots
+            }
             flags["kw_only"] = True
             for alias in aliases.keys() & hints:
                 reason = (
@@ -55,11 +60,11 @@ class _AcceptsAliases(msgspec.StructMeta):
                 raise LocalProtocolError(reason)
         if aliases.keys() & {*body, *hints}:  # a subclass redefines one by its alias
             hints = {aliases.get(name, name): hint for name, hint in hints.items()}
-            body = {aliases.get(name, name): one for name, one in body.items()}
+            body = {aliases.get(name, name): member for name, member in body.items()}
             body["__annotations__"] = hints
         check = body.get("__post_init__")
 
-        def post_init(self: Any) -> None:  # a subclass's own need not call `super`
+        def post_init(self: Any) -> None:  # so a subclass need not call `super`
             _move_aliases(self)
             if check is not None:
                 check(self)
@@ -69,13 +74,14 @@ class _AcceptsAliases(msgspec.StructMeta):
 
         body = body | {"__post_init__": post_init}
         kind: Any = super().__new__(mcs, title, bases, body, **flags)
-        if any(
-            getattr(base, "_aliases", None) == {} for base in bases
-        ):  # declares them
+        # Only a class whose base has no aliases yet declares them.
+        if any(getattr(base, "_aliases", None) == {} for base in bases):
             names = [
                 field for field in kind.__struct_fields__ if field.endswith("odds")
             ]
-            kind._aliases = {x: x.removesuffix("odds") + "probability" for x in names}
+            kind._aliases = {
+                field: field.removesuffix("odds") + "probability" for field in names
+            }
             kind._base_fields = frozenset(kind.__struct_fields__)
             for alias, name in kind._aliases.items():
                 slot = getattr(kind, alias)

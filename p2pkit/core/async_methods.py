@@ -125,10 +125,12 @@ class AsyncMethods:
         ends it at once. With `return_exceptions`, errors take the place of results.
         """
         whole: AsyncCall[list[Any]] = self.__new_call("gather")
-        given: Any = (calls, *more) if more or hasattr(calls, "__await__") else calls
-        operations = self.__operations_of(given, whole)
+        awaitables: Any = (
+            (calls, *more) if more or hasattr(calls, "__await__") else calls
+        )
+        operations = self.__operations_of(awaitables, whole)
         whole.parent = self._async_tasks.current
-        is_ordered = not isinstance(given, (set, frozenset))
+        is_ordered = not isinstance(awaitables, (set, frozenset))
         waiting.Gathering(whole, operations, return_exceptions, is_ordered=is_ordered)
         return whole
 

@@ -70,9 +70,9 @@ def _read_site(frame: FrameType) -> CallSite:
 def _callee(steps: list[dis.Instruction]) -> str:
     """Return the method that the last instruction calls: ``b`` for ``a.b(c.d)``."""
     *before, call = steps
-    for one in reversed(before):
-        if one.opname in _ATTRIBUTES and start_of(one) == start_of(call):
-            return str(one.argval)
+    for step in reversed(before):
+        if step.opname in _ATTRIBUTES and start_of(step) == start_of(call):
+            return str(step.argval)
     return ""
 
 
@@ -98,12 +98,14 @@ def _use_of_value(steps: list[dis.Instruction], at: int) -> str:
 
 def _use_of_variable(steps: list[dis.Instruction], name: str) -> str:
     use = KEPT
-    for at, one in enumerate(steps):
-        if "FAST" not in one.opname or one.opname == "STORE_FAST":
+    for index, step in enumerate(steps):
+        if "FAST" not in step.opname or step.opname == "STORE_FAST":
             continue
-        if one.argval == name and _is_test(steps, at + 1):
+        if step.argval == name and _is_test(steps, index + 1):
             use = TESTED
-        elif one.argval == name or (type(one.argval) is tuple and name in one.argval):
+        elif step.argval == name or (
+            type(step.argval) is tuple and name in step.argval
+        ):
             return KEPT
     return use
 

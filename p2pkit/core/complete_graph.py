@@ -31,8 +31,8 @@ class Members(tuple[T, ...]):
         cache = vars(self).setdefault("_mapped", {})
         if key not in cache:
             cache[key] = Members(map(function, self))
-        found: Members[Any] = cache[key]
-        return found
+        images: Members[Any] = cache[key]
+        return images
 
     def __reduce__(self) -> tuple[Any, ...]:
         return Members, (tuple(self),)  # without the cache
@@ -66,7 +66,7 @@ class Others(MutableSequence[T]):
         if self._changed is not None:
             return self._changed[index]
         if isinstance(index, slice):
-            return self.like(self[one] for one in range(len(self))[index])
+            return self.like(self[position] for position in range(len(self))[index])
         index = range(len(self.members) - 1)[index]  # checks it; it may be negative
         return self.members[index + (index >= self.own)]
 

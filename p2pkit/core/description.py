@@ -168,7 +168,7 @@ class Stage:
     @property
     def alive(self) -> list[Actor]:
         """The running nodes, in order."""
-        return [Actor(self, seat) for seat in self.seats if seat.state == "alive"]
+        return [Actor(self, node) for node in self.seats if node.state == "alive"]
 
     def side_of(self, node: Actor) -> list[Actor]:
         """Return the running nodes that no partition separates from `node`."""
@@ -188,7 +188,7 @@ class Stage:
 
     def name_of(self, peer: int | Address) -> str:
         """Return the name of the node with this id or address, or ``an outsider``."""
-        names = (seat.name for seat in self.seats if peer in (seat.id, seat.address))
+        names = (node.name for node in self.seats if peer in (node.id, node.address))
         return next(names, "an outsider")
 
     def events(self, kind: type[Event]) -> list[tuple[str, Any]]:
@@ -205,11 +205,11 @@ class Stage:
         """
         deadline_s = self.now() + timeout_s
         while True:
-            found: Any = check()
-            if isinstance(found, Generator):
-                found = yield from found
-            if found:
-                return found
+            outcome: Any = check()
+            if isinstance(outcome, Generator):
+                outcome = yield from outcome
+            if outcome:
+                return outcome
             if self.now() >= deadline_s:
                 reason = f"timed out after {timeout_s:g} s waiting for {what}"
                 raise RequestTimeout(reason)
@@ -419,12 +419,12 @@ class Drawing:
 
     def __post_init__(self) -> None:
         hues = get_args(Hue)
-        for given, known in (
+        for chosen, known in (
             (self.colors.values(), hues),
             (self.edges.values(), (*hues, "faint", "selected")),
             ([self.chart.kind] if self.chart else [], get_args(ChartKind)),
         ):
-            if wrong := [one for one in given if one not in known]:
+            if wrong := [choice for choice in chosen if choice not in known]:
                 reason = f"cannot draw {wrong[0]!r}: choose from {', '.join(known)}"
                 raise LocalProtocolError(reason)
 

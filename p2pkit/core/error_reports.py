@@ -14,7 +14,7 @@ from p2pkit.core.errors import P2PError
 F = TypeVar("F", bound=Callable[..., Any])
 
 _PACKAGE_DIR = os.path.dirname(os.path.dirname(__file__))
-_PYTHON_DIRS = [sysconfig.get_path(one) for one in ("stdlib", "purelib", "platlib")]
+_PYTHON_DIRS = [sysconfig.get_path(name) for name in ("stdlib", "purelib", "platlib")]
 LIBRARY_DIRS = tuple(os.path.join(str(x), "") for x in (_PACKAGE_DIR, *_PYTHON_DIRS))
 """Folders without user code: p2pkit, the standard library and site-packages."""
 
@@ -75,11 +75,13 @@ def _comes_from_asyncio(error: BaseException) -> bool:
 
 
 def format_traceback(error: BaseException) -> str:
-    """Return the last frames of protocols' code, also for the errors before it."""
+    """Format the last frames of protocol code, for the error and its causes."""
     report = traceback.TracebackException.from_exception(error, limit=-10 * MAX_FRAMES)
     part: traceback.TracebackException | None = report
     while part is not None:
-        frames = [one for one in part.stack if not one.filename.startswith(_MACHINERY)]
+        frames = [
+            frame for frame in part.stack if not frame.filename.startswith(_MACHINERY)
+        ]
         part.stack[:] = (frames or part.stack)[-MAX_FRAMES:]  # else the bug is ours
         part = part.__cause__ or part.__context__
     return "".join(report.format())
@@ -94,8 +96,8 @@ def fold_traceback(error: BaseException) -> None:
             kept.append(entry)
         entry = entry.tb_next
     folded = None
-    for one in reversed(kept):
-        folded = TracebackType(folded, one.tb_frame, one.tb_lasti, one.tb_lineno)
+    for link in reversed(kept):
+        folded = TracebackType(folded, link.tb_frame, link.tb_lasti, link.tb_lineno)
     error.__traceback__ = folded
 
 
@@ -115,15 +117,19 @@ def folds_traceback(function: F) -> F:
 
 
 def user_line(error: BaseException) -> str:
-    """Return a traceback's last user line, and the last library line below it."""
+    """Return the last line of user code in a traceback, and of a library it called."""
     frames = traceback.extract_tb(error.__traceback__)
     own = [frame for frame in frames if not frame.filename.startswith(LIBRARY_DIRS)]
-    lines = [_format_frame(one, os.path.basename(one.filename)) for one in own[-1:]]
+    lines = [
+        _format_frame(frame, os.path.basename(frame.filename)) for frame in own[-1:]
+    ]
     # An installed package may be the code under test.
-    for one in reversed(frames[frames.index(own[-1]) :] if own else frames):
-        folder = next((x for x in LIBRARY_DIRS[2:] if one.filename.startswith(x)), "")
-        if folder and not one.filename.startswith(LIBRARY_DIRS[0]):
-            lines.append(_format_frame(one, one.filename.removeprefix(folder)))
+    for frame in reversed(frames[frames.index(own[-1]) :] if own else frames):
+        folder = next(
+            (path for path in LIBRARY_DIRS[2:] if frame.filename.startswith(path)), ""
+        )
+        if folder and not frame.filename.startswith(LIBRARY_DIRS[0]):
+            lines.append(_format_frame(frame, frame.filename.removeprefix(folder)))
             break
     return "; raised ".join(lines)
 

@@ -213,13 +213,13 @@ def _copy_containers(value: Any, copies: dict[int, Any], depth: int = 0) -> Any:
     if id(value) in copies or depth > MAX_COPY_DEPTH:
         return copies.get(id(value), value)
     if type(value) is tuple:
-        items = (_copy_containers(one, copies, depth + 1) for one in value)
+        items = (_copy_containers(element, copies, depth + 1) for element in value)
         return copies.setdefault(id(value), tuple(items))
     if type(value) not in _MUTABLE_TYPES:
         return value
     new = copies[id(value)] = copy(value)
     if isinstance(value, (list, dict)):
         entries = value.items() if isinstance(value, dict) else enumerate(value)
-        for key, one in entries:
-            new[key] = _copy_containers(one, copies, depth + 1)
+        for key, element in entries:
+            new[key] = _copy_containers(element, copies, depth + 1)
     return new

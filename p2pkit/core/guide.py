@@ -136,6 +136,6 @@ class Guide:
             )
             raise LocalProtocolError(reason)
         hues = get_args(Hue)
-        if wrong := [one for one in self.legend.values() if one not in hues]:
+        if wrong := [hue for hue in self.legend.values() if hue not in hues]:
             reason = f"cannot draw {wrong[0]!r}: choose from {', '.join(hues)}"
             raise LocalProtocolError(reason)

@@ -174,7 +174,9 @@ class Links:
         if peer not in self._streams and len(self._streams) >= self.limit:
             self._reject(stream, "too many links")
         del self._handshaking[stream]
-        for older in [one for one in self._streams.get(peer, ()) if one != peer]:
+        for older in [
+            incoming for incoming in self._streams.get(peer, ()) if incoming != peer
+        ]:
             # A second incoming stream: the peer restarted, or is malicious.
             self._streams[peer].remove(older)
             del self._peers[older]

@@ -138,14 +138,14 @@ class MsgpackCodec:
         self.max_bytes = max_bytes
         self.types = types
         self._has_requests = any(
-            Request in getattr(one, "__mro__", ()) for one in types
+            Request in getattr(kind, "__mro__", ()) for kind in types
         )
         self._prepare()
         self._decode = self._decoder()
 
     def __getstate__(self) -> dict[str, Any]:
-        made = ("_known", "_encode", "_decode", "reported")
-        return {key: value for key, value in vars(self).items() if key not in made}
+        derived = ("_known", "_encode", "_decode", "reported")
+        return {key: value for key, value in vars(self).items() if key not in derived}
 
     def __setstate__(self, state: dict[str, Any]) -> None:
         vars(self).update(state)
@@ -223,7 +223,7 @@ class MsgpackCodec:
         raise OverflowError(reason)
 
     def _unknown_type_error(self, name: str) -> str:
-        names = [one.__name__ for one in self.types]
+        names = [kind.__name__ for kind in self.types]
         if name in names:
             return (
                 f"this protocol's codec has another class named {name}: if its cell "
@@ -395,8 +395,8 @@ _BOUNDS = {">=": "at least", "<=": "at most", ">": "above", "<": "below"}
 
 def explain(error: msgspec.ValidationError, fields: dict[str, Any]) -> str:
     """Return a validation error's text, as a sentence if a number is out of range."""
-    found = re.fullmatch(r"Expected `\w+` ([<>]=?) (\S+) - at `\$\.(\w+)`", str(error))
-    if found is None or found[3] not in fields:
+    match = re.fullmatch(r"Expected `\w+` ([<>]=?) (\S+) - at `\$\.(\w+)`", str(error))
+    if match is None or match[3] not in fields:
         return str(error)
-    relation, bound, name = found.groups()
+    relation, bound, name = match.groups()
     return f"{name} must be {_BOUNDS[relation]} {bound}, not {fields[name]}"

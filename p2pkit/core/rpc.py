@@ -242,19 +242,19 @@ class Rpc:
 
     def _ids_in(self, values: tuple[Any, ...] | list[Any]) -> list[int]:
         """Return the ids of the peers that the fields of a reply name."""
-        found = []
+        ids = []
         for value in values:
             if isinstance(value, tuple):
                 # `_is_address`, inlined for speed.
                 if len(value) == 2 and type(value[1]) is int and type(value[0]) is str:
-                    found.append(self._known_ids.get(value) or self._id_of(value))
+                    ids.append(self._known_ids.get(value) or self._id_of(value))
                 elif value:
-                    found += self._ids_in(value)
+                    ids += self._ids_in(value)
             elif isinstance(value, list):
-                found += self._ids_in(value)
+                ids += self._ids_in(value)
             elif type(value) is Contact:
-                found.append(int(value.id))
-        return found
+                ids.append(int(value.id))
+        return ids
 
     def _id_of(self, peer: Address) -> int:
         known = self._known_ids

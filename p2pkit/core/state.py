@@ -115,14 +115,16 @@ def copies_of(state: State, config: Any) -> int | None:
 def _ring_facts(node: Any, state: State, facts: Mapping[str, Any]) -> dict[str, Any]:
     own = node.ctx.me.id
     ids = {
-        kind: [int(one.id) for one in _contacts(node, state, kind)]
+        kind: [int(contact.id) for contact in _contacts(node, state, kind)]
         for kind in ("successor", "predecessor", "finger")
         if kind in state.links
     }
-    before = [one for one in ids.get("predecessor", ()) if one != own]
+    before = [peer_id for peer_id in ids.get("predecessor", ()) if peer_id != own]
     position = {
         "id": own,
-        "successors": [one for one in dict.fromkeys(ids["successor"]) if one != own],
+        "successors": [
+            peer_id for peer_id in dict.fromkeys(ids["successor"]) if peer_id != own
+        ],
         "predecessor": before[0] if before else None,
         "fingers": ids.get("finger", []),
         "items": facts.get("items", []),
@@ -157,15 +159,15 @@ def _collect_peers(value: Any, peers: list[Contact | Address]) -> bool:
         _collect_peers(list(value), peers)
         value = list(value.values())
     elif isinstance(value, (set, frozenset)):
-        value = sorted(value, key=lambda one: getattr(one, "address", one))
+        value = sorted(value, key=lambda peer: getattr(peer, "address", peer))
     elif not isinstance(value, (*COLLECTIONS, Iterator)):
         return value is None
     is_pure = True
-    for one in filter(None, value):
-        if type(one) is Contact:  # saves a call for each entry of a routing table
-            peers.append(one)
+    for element in filter(None, value):
+        if type(element) is Contact:  # saves a call for each entry of a routing table
+            peers.append(element)
         else:
-            is_pure &= _collect_peers(one, peers)
+            is_pure &= _collect_peers(element, peers)
     return is_pure
 
 

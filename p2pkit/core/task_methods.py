@@ -41,7 +41,10 @@ def as_task(method: Callable[..., Any]) -> Callable[..., Any]:
 
 
 def _target_reader(method: Callable[..., Any]) -> Callable[[Any, Any], int | None]:
-    """Return a function of the arguments: a public call's key or 0, and else None."""
+    """Return a function that extracts the key from the arguments of a call.
+
+    That function returns 0 if the call has no key, and None if the method is private.
+    """
     if method.__name__.startswith("_"):
         return lambda _args, _kwargs: None
     parameters = list(_signature(method).parameters.values())[1:]
@@ -51,8 +54,8 @@ def _target_reader(method: Callable[..., Any]) -> Callable[[Any, Any], int | Non
     names = [parameter.name for parameter in parameters]
 
     def target_of(args: tuple[Any, ...], kwargs: dict[str, Any]) -> int:
-        given = dict(zip(names, args, strict=False)) | kwargs
-        key = given.get(keys[0]) if keys else None
+        arguments = dict(zip(names, args, strict=False)) | kwargs
+        key = arguments.get(keys[0]) if keys else None
         return int(key) if isinstance(key, int) else 0
 
     return target_of
@@ -85,12 +88,15 @@ def _is_for_asyncio(protocol: object, site: CallSite) -> bool:
 @lru_cache(maxsize=64)
 def _starts_asyncio_tasks(kind: type) -> bool:
     for function in own_functions(kind):
-        named = [function.__globals__.get(x) for x in function.__code__.co_names]
-        helpers = [one for one in named if isinstance(one, FunctionType)]
+        named = [function.__globals__.get(name) for name in function.__code__.co_names]
+        helpers = [target for target in named if isinstance(target, FunctionType)]
         for helper_class in filter(inspect.isclass, named):
             helpers += own_functions(helper_class)
-        for one in (function, *helpers):
-            if any(_HAND_OVERS & {*x.co_names} for x in nested_code(one.__code__)):
+        for candidate in (function, *helpers):
+            if any(
+                _HAND_OVERS & {*code.co_names}
+                for code in nested_code(candidate.__code__)
+            ):
                 return True
     return False
 

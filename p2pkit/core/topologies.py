@@ -170,15 +170,15 @@ def barabasi_albert(n: int, links: int, seed: int | str) -> Links:
     wanted = f"a newcomer makes at least 1 link and fewer than {n}"
     validate(1 <= links < _check_size(n), wanted, links, ValueError)
     rng = random.Random(f"{seed}/barabasi-albert")
-    made = complete(links + 1)
-    ends = [end for link in made for end in link]  # each node appears once per link
+    edges = complete(links + 1)
+    ends = [end for link in edges for end in link]  # each node appears once per link
     for new in range(links + 1, n):
         chosen: dict[int, None] = {}  # a dict, for its order
         while len(chosen) < links:
             chosen[rng.choice(ends)] = None
-        made += [(old, new) for old in chosen]
+        edges += [(old, new) for old in chosen]
         ends += [end for old in chosen for end in (old, new)]
-    return sorted(made)
+    return sorted(edges)
 
 
 def plrg(n: int, exponent: float, most: int, seed: int | str) -> Links:
@@ -250,7 +250,11 @@ def parts(linked: Mapping[int, Sequence[int]]) -> Iterator[set[int]]:
         part = {start}
         waiting = deque([start])
         while waiting:
-            new = [one for one in linked[waiting.popleft()] if one not in part]
+            new = [
+                neighbor
+                for neighbor in linked[waiting.popleft()]
+                if neighbor not in part
+            ]
             part.update(new)
             waiting.extend(dict.fromkeys(new))
         visited |= part
@@ -263,10 +267,10 @@ def _sample_pairs(n: int, odds: float, rng: random.Random) -> Iterator[int]:
     if odds in (0, 1):
         yield from range(pairs if odds else 0)
         return
-    at = -1
+    index = -1
     # 1 - random() is never 0; the gap to the next link is geometric.
-    while (at := at + 1 + int(log(1 - rng.random()) / log1p(-odds))) < pairs:
-        yield at
+    while (index := index + 1 + int(log(1 - rng.random()) / log1p(-odds))) < pairs:
+        yield index
 
 
 def _pair_at_index(number: int) -> tuple[int, int]:
@@ -279,8 +283,8 @@ def _rewire(near: int, far: int, linked: list[set[int]], rng: random.Random) -> 
     """Link `near` to a random non-neighbor other than `far`; one must exist."""
     taken = sorted({near, far, *linked[near]})
     end = rng.randrange(len(linked) - len(taken))
-    for one in taken:  # skip the excluded nodes
-        end += one <= end
+    for excluded in taken:  # skip the excluded nodes
+        end += excluded <= end
     linked[near].add(end)
     linked[end].add(near)
 

@@ -73,13 +73,13 @@ class Trace:
         """
         check_kinds(self, [kind.__name__ for kind in flatten_types(types)])
         records = kept(self)
-        found = {
+        matching = {
             kind
             for kind in {type(record.event) for record in records}
             if issubclass(kind, types)
-            or any(redefines(one, base) for one in types for base in kind.__mro__)
+            or any(redefines(wanted, base) for wanted in types for base in kind.__mro__)
         }
-        return [record for record in records if type(record.event) in found]
+        return [record for record in records if type(record.event) in matching]
 
     def since(self, count: int) -> list[Record]:
         """Return the kept records that came after the first `count` ever appended."""

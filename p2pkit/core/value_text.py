@@ -128,16 +128,18 @@ class _Writer:
         name = type(value).__name__
         if isinstance(value, Mapping):
             pairs = (
-                f"{self.text(key, depth)}: {self.text(one, depth)}"
-                for key, one in value.items()
+                f"{self.text(key, depth)}: {self.text(element, depth)}"
+                for key, element in value.items()
             )
             return f"{{{self._joined(pairs)}}}"
         if (fields := _fields(value)) is not None:
-            parts = (f"{key}={self.text(one, depth)}" for key, one in fields)
+            parts = (f"{key}={self.text(field, depth)}" for key, field in fields)
             return f"{name}({self._joined(parts)})"
         if not isinstance(value, COLLECTIONS):
             return f"<{name}>"
-        items: Iterable[str] = (self.text(x, depth) for x in islice(value, MAX_ITEMS))
+        items: Iterable[str] = (
+            self.text(element, depth) for element in islice(value, MAX_ITEMS)
+        )
         if isinstance(value, (set, frozenset)):
             return f"{{{self._joined(sorted(items))}}}"
         more = ["…"] * (len(value) > MAX_ITEMS)

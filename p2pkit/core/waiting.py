@@ -77,8 +77,8 @@ class Gathering:
             return
         if not self._is_ordered:
             self._calls = sorted(self._calls, key=_END_NUMBER)
-        outcomes = [_outcome_of(one) for one in self._calls]
-        failed = [one.error for one in self._calls if one.error is not None]
+        outcomes = [_outcome_of(ended) for ended in self._calls]
+        failed = [ended.error for ended in self._calls if ended.error is not None]
         if failed and not self._returns_exceptions:
             self._whole.throw(failed[0])
         else:

@@ -48,25 +48,25 @@ def run_bench(
     if unknown := [option for option in options if option not in known]:
         fail(f"{name} has no option {unknown[0]}: it has {', '.join(known)}")
     out = _heat_map_path(name, out)
-    found: list[Any] = []
-    for one in _with_progress(rows(**options), name):
+    finished: list[Any] = []
+    for row in _with_progress(rows(**options), name):
         if as_json:
-            gate = None if one.gate is None else str(one.gate)
-            say(json.dumps(asdict(one) | {"gate": gate, "ok": one.ok}))
+            gate = None if row.gate is None else str(row.gate)
+            say(json.dumps(asdict(row) | {"gate": gate, "ok": row.ok}))
         else:
-            if name == MATRIX and not found:
+            if name == MATRIX and not finished:
                 say(f"{_padded(MATRIX_HEADER, MATRIX_COLUMNS)} met")
-            if not found or one.setting != found[-1].setting:
-                say(one.setting)
-            say(_format_cell(one) if name == MATRIX else _format_row(one))
-        found.append(one)
-    verdicts = [one.ok for one in found if one.ok is not None]
+            if not finished or row.setting != finished[-1].setting:
+                say(row.setting)
+            say(_format_cell(row) if name == MATRIX else _format_row(row))
+        finished.append(row)
+    verdicts = [row.ok for row in finished if row.ok is not None]
     if not as_json:
         say(f"{sum(verdicts)} of {len(verdicts)} judged values are within their gates.")
     if out:
         from p2pkit.classroom.matrix import heat_map
 
-        heat_map(found).figure.savefig(out, bbox_inches="tight")  # type: ignore[union-attr]
+        heat_map(finished).figure.savefig(out, bbox_inches="tight")  # type: ignore[union-attr]
         (warn if as_json else say)(f"The heat map is in {out}.")
     if not all(verdicts):
         raise SystemExit(FAILED)

@@ -85,8 +85,8 @@ def bench(
     from p2pkit.classroom.cli.bench import run_bench
 
     options = {"variant": variant, "sites": sites, "k": k, "runs": runs, "seed": seed}
-    given = {name: it for name, it in options.items() if it is not None}
-    run_bench(experiment, given, others or [], as_json=as_json, out=out)
+    passed = {name: value for name, value in options.items() if value is not None}
+    run_bench(experiment, passed, others or [], as_json=as_json, out=out)
 
 
 def probe_grading() -> tuple[str, str, str]:
@@ -99,8 +99,8 @@ def probe_grading() -> tuple[str, str, str]:
         if platform.system() != "Linux":
             return "missing", why, "Only teachers need it: grade in a Linux container."
         return "missing", why, "Grade on Linux, with seccomp allowed; check ulimit -a."
-    if (found := package("nbformat", "student", "grading"))[0] != "ok":
-        return found
+    if (probe := package("nbformat", "student", "grading"))[0] != "ok":
+        return probe
     if why := why_not_visible():
         return "limited", "grades are the same, but nbval cannot run notebooks", why
     return "ok", "sandbox for code and for notebooks", ""

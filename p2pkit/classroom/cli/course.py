@@ -94,9 +94,11 @@ class Classroom:
 
         if not (self.settings.out / "ledger/index.json").is_file():
             return []
-        enrolled = {one.casefold() for one in self.ids or ()}
+        enrolled = {student.casefold() for student in self.ids or ()}
         known = Ledger(self.settings.out).students
-        return sorted(one for one in known if one.casefold() not in enrolled)
+        return sorted(
+            student for student in known if student.casefold() not in enrolled
+        )
 
     def overrides(self) -> Overrides:
         """Return the rows of the teacher's table of overrides."""
@@ -127,7 +129,7 @@ def format_remark(remark: Remark) -> str:
 def printable(text: str) -> str:
     """Return a text without control characters."""
     text = text.encode("utf-8", "replace").decode()
-    return "".join(one if one.isprintable() else "?" for one in text)
+    return "".join(char if char.isprintable() else "?" for char in text)
 
 
 @contextmanager

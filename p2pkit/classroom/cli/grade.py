@@ -135,18 +135,18 @@ def grade(
     by_hand = group.overrides()
     if not explain:
         _lock(settings.out, context)
-    found = group.collection()
-    folder = GradesFolder(settings, found.register, by_hand)
+    collection = group.collection()
+    folder = GradesFolder(settings, collection.register, by_hand)
     if explain:
         _explain(folder, explain, only)
         return
     # All labs enter the ledger, whichever are graded.
-    attempts = found.collect(paths)
-    _require_work(paths, attempts, found, only)
-    downloads = _downloads(found, attempts, folder, assignment or [], downloaded)
+    attempts = collection.collect(paths)
+    _require_work(paths, attempts, collection, only)
+    downloads = _downloads(collection, attempts, folder, assignment or [], downloaded)
     remember(options, settings.out)
     run = GradingRun(group, folder, policy, caveats, only)
-    run.read(attempts, downloads, found.remarks_of)
+    run.read(attempts, downloads, collection.remarks_of)
     settings_file = settings_file or (FILE if FILE.is_file() else None)
     run.grade(jobs, fresh=fresh, visible=visible, private=[*paths, settings_file])
     run.summarize(has_downloads=bool(paths))
@@ -160,7 +160,7 @@ def _check_arguments(
     if fresh and not paths:
         warn("--fresh regrades only work in downloads: name them to regrade it")
     known = (out / "ledger", out / "entries", out / "grades.json")
-    if not paths and not any(one.exists() for one in known):
+    if not paths and not any(path.exists() for path in known):
         fail(f"{out} holds no grades yet: name the submissions to grade")
 
 
@@ -184,14 +184,18 @@ def _downloads(
     labs: list[str],
     time: datetime | None,
 ) -> dict[str, Download]:
-    """Return the downloads with what the teacher states, or has stated before."""
+    """Return the downloads, with the labs and time given now or in an earlier run."""
     from msgspec import structs
 
     if labs and not found.downloads:
         fail("--assignment is about a platform's download: name the download as well")
     if time:
-        sightings = (seen for attempt in attempts for seen in attempt.sightings)
-        moodle = {it.download for it in sightings if it.label.platform == "moodle"}
+        sightings = (sighting for attempt in attempts for sighting in attempt.sightings)
+        moodle = {
+            sighting.download
+            for sighting in sightings
+            if sighting.label.platform == "moodle"
+        }
         if len(moodle) != 1 or len(found.downloads) != 1:
             fail("--downloaded is about one download from Moodle: name only that one")
     downloads = {}
@@ -222,8 +226,8 @@ def _explain(folder: GradesFolder, student: str, only: Sequence[str]) -> None:
     from p2pkit.classroom.grading.feedback import explanation
 
     keys = sorted({*folder.histories, *folder.overrides, *folder.chooser.ignored})
-    keys = [one for one in keys if one[0].casefold() == student.casefold()]
-    keys = [one for one in keys if not only or one[1] in only]
+    keys = [key for key in keys if key[0].casefold() == student.casefold()]
+    keys = [key for key in keys if not only or key[1] in only]
     if not keys:
         fail(f"{folder.path} has no such grade of {student!r}: see its report.txt")
     for key in keys:

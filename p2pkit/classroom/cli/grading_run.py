@@ -45,7 +45,9 @@ class GradingRun:
         self.policy = policy
         self.caveats = caveats
         self.slugs = only or group.slugs
-        self.rules = {it: key_of(b"", it, group.course, policy) for it in group.slugs}
+        self.rules = {
+            slug: key_of(b"", slug, group.course, policy) for slug in group.slugs
+        }
         self.report = Report()
         self.outputs = Outputs(folder, self.report)
         self.attempts: list[Attempt] = []  # of this run's downloads and labs
@@ -60,10 +62,10 @@ class GradingRun:
         downloads: Mapping[str, Download],
         remarks: Mapping[Path, list[Remark]],
     ) -> None:
-        """Add downloads to the ledger; `remarks` is by the path that was named."""
+        """Add downloads to the ledger; `remarks` is keyed by command-line path."""
         ledger = self.folder.ledger
         self.attempts = [attempt for attempt in attempts if attempt.lab in self.slugs]
-        self.remarks = [one for of_path in remarks.values() for one in of_path]
+        self.remarks = [remark for of_path in remarks.values() for remark in of_path]
         self._old_remarks = set[str]().union(*ledger.index.remarks.values())
         lines = {
             printable(str(path.absolute())): [*map(format_remark, of_path)]
@@ -78,7 +80,7 @@ class GradingRun:
     ) -> None:
         """Grade what is due, and write all files; notebooks must not read `private`."""
         todo = [
-            it for it in self.folder.todo(self.attempts) if it[0].slug in self.slugs
+            job for job in self.folder.todo(self.attempts) if job[0].slug in self.slugs
         ]
         if todo:
             self.caveats = caveats_of(self.policy)
@@ -125,8 +127,8 @@ class GradingRun:
             listed = [
                 grade for grade in self.grades if grade.result.refused not in UNGRADED
             ]
-            given = sum(not one.result.refused for one in listed)
-            say(f"{pluralize(given, 'grade')} written{_open_totals(listed)}: {where}")
+            graded = sum(not grade.result.refused for grade in listed)
+            say(f"{pluralize(graded, 'grade')} written{_open_totals(listed)}: {where}")
             return
         failed = self._count_failed() + len(self.outcomes) - len(ran)
         say(f"{self._totals(ran)}, {failed} not graded: {where}")
@@ -135,21 +137,26 @@ class GradingRun:
 
     def _totals(self, ran: Sequence[Outcome]) -> str:
         grades = {grade.entry.key: grade for grade in self.grades}
-        finals = [grades[it.submission.student, it.submission.slug] for it in ran]
-        given = [
-            it for it, one in zip(ran, finals, strict=True) if not one.result.refused
+        finals = [
+            grades[outcome.submission.student, outcome.submission.slug]
+            for outcome in ran
         ]
-        kept = sum(one.was_kept for one in given)
-        return f"{len(given)} graded ({kept} unchanged){_open_totals(finals)}"
+        graded = [
+            outcome
+            for outcome, final in zip(ran, finals, strict=True)
+            if not final.result.refused
+        ]
+        kept = sum(outcome.was_kept for outcome in graded)
+        return f"{len(graded)} graded ({kept} unchanged){_open_totals(finals)}"
 
     def _count_failed(self) -> int:
-        """Count this run's files that are no attempt, or that may count for nobody."""
+        """Count this run's files that are not attempts, or may count for no student."""
         histories = self.folder.histories.values()
         open_ids = {
-            it.id
+            attempt.id
             for history in histories
             if not history.counts
-            for it in history.attempts
+            for attempt in history.attempts
         }
         open_ids |= self.folder.chooser.unsettled.keys()
         attempts = {attempt.id for attempt in self.attempts} & open_ids
@@ -190,11 +197,11 @@ class GradingRun:
 
     def _finish(self) -> None:
         self.grades = self.outputs.finish()
-        found = report_on(self.folder, self.grades, self.rules)
-        self.report.decisions[:0] = found.decisions
-        self.report.information[:0] = [*found.information, *self.group.notes]
+        findings = report_on(self.folder, self.grades, self.rules)
+        self.report.decisions[:0] = findings.decisions
+        self.report.information[:0] = [*findings.information, *self.group.notes]
         # The ledger keeps no remark on a path that does not exist.
-        unstored = {*map(format_remark, self.remarks)} - {*found.information}
+        unstored = {*map(format_remark, self.remarks)} - {*findings.information}
         self.report.information += sorted(unstored)
         lines = map(printable, self.report.lines())
         self.outputs.write_report("".join(f"{line}\n" for line in lines))

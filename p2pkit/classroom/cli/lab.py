@@ -59,9 +59,9 @@ def run_lab(folder: str | None, args: list[str]) -> None:
     if tour := find_first_lecture(root):
         defaults.append(f"--LabApp.default_url=/lab/tree/{tour}")
     # JupyterLab ignores all of its options if one is repeated.
-    given = {arg.partition("=")[0] for arg in args}
+    passed = {arg.partition("=")[0] for arg in args}
     command += [
-        default for default in defaults if default.partition("=")[0] not in given
+        default for default in defaults if default.partition("=")[0] not in passed
     ]
     if os.name == "posix":
         # No second process in between: signals and the exit status are Jupyter's.

@@ -136,11 +136,11 @@ def release(
         if archive or (settings.personal and not student):
             how = "pass --roster FILE, or set roster and personal = true in course.toml"
             fail(f"personal notebooks and --zip need the class: {how}")
-        found = Course(settings.course)
-        chosen = slugs or found.require_labs()
-        require_unsolved(found, chosen)
-        _report_cuts(found, chosen)
-        paths = write_released(found, target, student or "", secret, chosen)
+        sources = Course(settings.course)
+        chosen = slugs or sources.require_labs()
+        require_unsolved(sources, chosen)
+        _report_cuts(sources, chosen)
+        paths = write_released(sources, target, student or "", secret, chosen)
         say(f"{pluralize(len(paths), 'lab')} in {target}")
         return
     group = Classroom(settings)
@@ -152,8 +152,8 @@ def release(
     require_unsolved(group.course, chosen)
     _report_cuts(group.course, chosen)
     with progress("releasing", len(students)) as advance:
-        for one in release_to_all(group.course, target, students, secret, chosen):
-            advance(one)
+        for recipient in release_to_all(group.course, target, students, secret, chosen):
+            advance(recipient)
     say(f"{pluralize(len(students), 'student')} in {target}")
     if archive:
         sheet = group.sheets.get(chosen[0], group.roster)
@@ -166,9 +166,9 @@ def _report_cuts(course: "Course", slugs: Sequence[str], effect: str = "") -> No
     from p2pkit.classroom.lab_files.cutting import changes, stale_texts
 
     for slug in slugs:
-        if found := changes(course, slug):
+        if cuts := changes(course, slug):
             total = course.lab(slug).points + sum(course.written(slug).values())
-            say(f"{slug} is cut to {total:g} points: {'; '.join(found)}{effect}")
+            say(f"{slug} is cut to {total:g} points: {'; '.join(cuts)}{effect}")
         for line in stale_texts(course, slug):
             warn(f"{slug}: {line}")
 
@@ -199,18 +199,18 @@ def similar(
         settings_file, course=course, out=out, roster=roster, column=column, names=names
     )
     group = Classroom(settings)
-    found = group.collection()
-    works = found.latest(submissions, settings)
+    collection = group.collection()
+    works = collection.latest(submissions, settings)
     for slug in group.slugs:
         if of_lab := [work for work in works if work.slug == slug]:
-            given = released(group.course.source(slug))
-            pairs, page = compare(of_lab, given, threshold, found.remarks)
+            handout = released(group.course.source(slug))
+            pairs, page = compare(of_lab, handout, threshold, collection.remarks)
             path = settings.out / "similarity" / f"{slug}.html"
             replace_file(path, page.encode())
             for pair in pairs:
                 say(f"{slug}: {pair.one} and {pair.other} share {pair.share:.0%}")
             say(f"{slug}: {pluralize(len(pairs), 'similar pair')}: see {path}")
-    for remark in found.remarks:
+    for remark in collection.remarks:
         warn(format_remark(remark))
     if not works:
         fail("found no submissions to compare")
@@ -251,15 +251,15 @@ def verify(
     from p2pkit.classroom.lab_files.verify import verify as proofs_of
     from p2pkit.classroom.labs.lab import as_lab_error
 
-    found = Course(settings_of(settings_file, course=course).course)
-    chosen = slugs or found.require_labs()
+    sources = Course(settings_of(settings_file, course=course).course)
+    chosen = slugs or sources.require_labs()
     for slug in chosen:
         # Once, not in each trial
         with as_lab_error(f"cannot read the source of {slug}"):
-            valid_cases(found.source(slug), found.lab(slug))
-            require_complete(found, slug)
-    _report_cuts(found, chosen, "; so its wrong answers and mutants are not tried")
-    trials = trials_of(found, chosen, students, mutants=mutants)
+            valid_cases(sources.source(slug), sources.lab(slug))
+            require_complete(sources, slug)
+    _report_cuts(sources, chosen, "; so its wrong answers and mutants are not tried")
+    trials = trials_of(sources, chosen, students, mutants=mutants)
     wrong = 0
     explained: set[tuple[str, str, str]] = set()  # once, not for each student
     for proof in proofs_of(trials, jobs):

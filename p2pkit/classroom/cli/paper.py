@@ -115,7 +115,7 @@ def _name(roster: Roster, student: Student) -> str:
     """Return a student's name; empty if the roster has none."""
     from p2pkit.classroom.grading.register import FAMILY_NAMES, FULL_NAMES, GIVEN_NAMES
 
-    given = roster.cell(student, GIVEN_NAMES)
+    given_name = roster.cell(student, GIVEN_NAMES)
     # Beside "Vorname", the column "Name" has the family name.
     rest = roster.cell(student, FAMILY_NAMES) or roster.cell(student, FULL_NAMES)
-    return f"{given} {rest}".strip()
+    return f"{given_name} {rest}".strip()

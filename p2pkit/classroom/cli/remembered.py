@@ -27,13 +27,17 @@ def table_options(
     A regrade that omits an option must not silently undo the teacher's changes.
     """
     memos = {name: settings.out / file for name, file in MEMOS.items()}
-    last = {it: one.read_text("utf-8") for it, one in memos.items() if one.is_file()}
+    last = {
+        name: memo.read_text("utf-8") for name, memo in memos.items() if memo.is_file()
+    }
     for name in last.keys() - {"column", "personal"}:
         last[name] = str(settings.out.resolve().parent / last[name])
     roster = given["roster"] or (settings.roster if "roster" in last else None)
     if roster and str(Path(str(roster)).resolve()) != last.get("roster"):
         last.pop("column", None)  # it was another table's
-    options: dict[str, Path | str | bool] = {k: it for k, it in given.items() if it}
+    options: dict[str, Path | str | bool] = {
+        name: value for name, value in given.items() if value
+    }
     for name, text in last.items():
         if name in options or getattr(settings, name):
             continue

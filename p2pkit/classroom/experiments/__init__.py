@@ -105,9 +105,9 @@ def _crash_count(share: float, nodes: int) -> int:
 
 def require_no_crash(trace: Iterable[Record]) -> None:
     """Raise `InvariantViolated` if a node crashed, which invalidates the results."""
-    for one in select(trace, Crashed):
-        if isinstance(one.event, Crashed):
-            raise InvariantViolated(one.event.traceback)
+    for record in select(trace, Crashed):
+        if isinstance(record.event, Crashed):
+            raise InvariantViolated(record.event.traceback)
 
 
 def settled_cluster(protocol: Any, nodes: int, seed: int, **settings: Any) -> Cluster:
@@ -119,7 +119,7 @@ def settled_cluster(protocol: Any, nodes: int, seed: int, **settings: Any) -> Cl
 
 def count_messages(tallies: Mapping[str, Tally], *kinds: str) -> int:
     """Return how many messages of the named classes the tallies hold."""
-    return sum(one.messages for kind, one in tallies.items() if kind in kinds)
+    return sum(tally.messages for kind, tally in tallies.items() if kind in kinds)
 
 
 def data_frame(rows: Iterable[Mapping[str, Any]]) -> pd.DataFrame:
@@ -156,7 +156,7 @@ def each(run: Callable[[Case], Result], cases: Iterable[Case]) -> list[Result]:
     `run` and `cases` may be defined in a notebook cell. If they or the results cannot
     be pickled, all runs stay in this process.
     """
-    found: dict[int, Result] = {}
+    results: dict[int, Result] = {}
     with with_progress(cases) as bar:
         left = deque(enumerate(bar.iterable))
         began_s = perf_counter()
@@ -164,22 +164,22 @@ def each(run: Callable[[Case], Result], cases: Iterable[Case]) -> list[Result]:
         may_spread = not bar.disable
         while left:
             if report := _report.get():
-                report(len(found) / (len(found) + len(left)))
+                report(len(results) / (len(results) + len(left)))
             took_s = perf_counter() - began_s
-            to_come_s = took_s / max(len(found), 1) * len(left)
-            if may_spread and found and min(took_s, to_come_s) > MIN_PARALLEL_S:
+            to_come_s = took_s / max(len(results), 1) * len(left)
+            if may_spread and results and min(took_s, to_come_s) > MIN_PARALLEL_S:
                 places, rest = zip(*left, strict=True)
-                if not (may_spread := _can_pickle(run, rest, found)):
+                if not (may_spread := _can_pickle(run, rest, results)):
                     bar.set_description("in one process (cannot be pickled)")
                     continue
                 for number, result in map_parallel(run, rest):
-                    found[places[number]] = result
+                    results[places[number]] = result
                     bar.update()
                 break
             place, case = left.popleft()
-            found[place] = run(case)
+            results[place] = run(case)
             bar.update()
-    return [found[place] for place in range(len(found))]
+    return [results[place] for place in range(len(results))]
 
 
 def _can_pickle(*values: object) -> bool:
@@ -230,10 +230,10 @@ def sweep_rows(
 
 def _run_cell(run: Callable[..., Any], conditions: dict[str, Any], cell: Cell) -> Rows:
     # Not a closure: that is pickled with its globals, and `refuses` cannot be.
-    given = conditions | cell
-    token = refuses.set(given.__contains__)
+    arguments = conditions | cell
+    token = refuses.set(arguments.__contains__)
     try:
-        return as_rows(run(**given), cell)
+        return as_rows(run(**arguments), cell)
     except Exception as error:
         error.add_note(f"in the run with {describe(cell)}")
         raise
@@ -319,12 +319,12 @@ def _look_up(cluster: Cluster, node: Any, key: int) -> dict[str, Any]:
     """Run one lookup, and compare its result with the true k closest nodes."""
     before = count_messages(node.counters.sent, "FindNode")
     try:
-        found = [contact.id for contact in node.lookup(key)]
+        returned = [contact.id for contact in node.lookup(key)]
     except PeerUnreachable:  # counted as inexact, with its time and requests
-        found = []
+        returned = []
     sent = count_messages(node.counters.sent, "FindNode") - before
-    others = [one.id for one in cluster.alive if one.id != node.id]
+    others = [peer.id for peer in cluster.alive if peer.id != node.id]
     truth = closest(others, key, cluster.config.k)
     row = operations(kept(cluster.trace), "lookup")[-1]
     costs = {name: row[name] for name in ("took_ms", "hops", "asked", "failed")}
-    return {**costs, "sent": sent, "exact": found == truth}
+    return {**costs, "sent": sent, "exact": returned == truth}

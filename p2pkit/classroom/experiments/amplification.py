@@ -91,16 +91,18 @@ def other_amplification(
 ) -> list[Amplification]:
     """Measure the amplification of SWIM's and Gnutella's replies to unknown peers."""
     options = CLUSTER_OPTIONS | options
-    found = list[Amplification]()
+    measurements = list[Amplification]()
     with Cluster(Swim, 5, seed=seed, carrier=carrier, **options) as cluster:
         name = f"{cluster[1].id:040x}"  # the default name of a node
         probe: Probe = "Ping", 1, lambda _: swim.Ping(1, name)
-        found += measure_probes(cluster, "SWIM", spoofing.SwimProber, [probe])
+        measurements += measure_probes(cluster, "SWIM", spoofing.SwimProber, [probe])
     with Cluster(Gnutella, 5, seed=seed, carrier=carrier, **options) as cluster:
         asked = vendor_message(bytes(16), CHECK_REQUEST, REQUEST_FORMAT.pack(1))
         probe = "Vendor", 1, lambda _: asked
-        found += measure_probes(cluster, "Gnutella", spoofing.GnutellaProber, [probe])
-    return found
+        measurements += measure_probes(
+            cluster, "Gnutella", spoofing.GnutellaProber, [probe]
+        )
+    return measurements
 
 
 def measure_probes(
@@ -138,7 +140,7 @@ def _kademlia_probes(cluster: Cluster) -> list[Probe]:
     ids: list[int] = [node.id for node in cluster]
     holder = ids.index(closest(ids, key, 1)[0])
     torrents = [Id(cluster[near].id ^ (1 + number)) for number in range(SAMPLES)]
-    announcers = [one for one in range(NODES) if one != near][:PEERS]
+    announcers = [index for index in range(NODES) if index != near][:PEERS]
     cluster.call_many(
         (announcer, "announce", (torrents[0],)) for announcer in announcers
     )
@@ -151,12 +153,24 @@ def _kademlia_probes(cluster: Cluster) -> list[Probe]:
         return m.AnnouncePeer(tid, it, False, unknown, 1, wrong)
 
     return [
-        ("Ping", near, lambda it: m.Ping(tid, it, False)),
-        ("FindNode", near, lambda it: m.FindNode(tid, it, False, unknown)),
-        ("GetPeers, none", near, lambda it: m.GetPeers(tid, it, False, unknown)),
-        ("GetPeers, 50", near, lambda it: m.GetPeers(tid, it, False, torrents[0])),
-        ("Get, none", near, lambda it: m.Get(tid, it, False, unknown)),
-        ("Get, 900 bytes", holder, lambda it: m.Get(tid, it, False, key)),
-        ("SampleInfohashes", near, lambda it: m.SampleInfohashes(tid, it, False, key)),
+        ("Ping", near, lambda sender: m.Ping(tid, sender, False)),
+        ("FindNode", near, lambda sender: m.FindNode(tid, sender, False, unknown)),
+        (
+            "GetPeers, none",
+            near,
+            lambda sender: m.GetPeers(tid, sender, False, unknown),
+        ),
+        (
+            "GetPeers, 50",
+            near,
+            lambda sender: m.GetPeers(tid, sender, False, torrents[0]),
+        ),
+        ("Get, none", near, lambda sender: m.Get(tid, sender, False, unknown)),
+        ("Get, 900 bytes", holder, lambda sender: m.Get(tid, sender, False, key)),
+        (
+            "SampleInfohashes",
+            near,
+            lambda sender: m.SampleInfohashes(tid, sender, False, key),
+        ),
         ("AnnouncePeer", near, announce),
     ]

@@ -93,7 +93,7 @@ def besiege(seed: int, siege: Siege, **settings: Any) -> Iterator[Sample]:
 
 def phases(seed: int, siege: Siege, **settings: Any) -> dict[str, Sample]:
     """Return the last sample of each phase of an attack."""
-    return {one.phase: one for one in besiege(seed, siege, **settings)}
+    return {sample.phase: sample for sample in besiege(seed, siege, **settings)}
 
 
 def _network(seed: int, siege: Siege, settings: dict[str, Any]) -> Cluster:
@@ -127,20 +127,26 @@ def _sample_phase(
         cluster.advance(max(0.0, due_s - cluster.now()))
         readers = rng.choices(range(PUBLISHER + 1, siege.nodes), k=siege.reads)
         before = _sent_by_honest(cluster)
-        found = cluster.call_many([(x, "get", (key,)) for x in readers], in_flight=4)
+        values = cluster.call_many(
+            [(reader, "get", (key,)) for reader in readers], in_flight=4
+        )
         sent = (_sent_by_honest(cluster) - before) / siege.reads
-        success = sum(one == siege.value for one in found) / siege.reads
+        success = sum(value == siege.value for value in values) / siege.reads
         reads = operations(kept(cluster.trace), "get")[-siege.reads :]
         asked = fmean(read["asked"] for read in reads)
-        spent = sum(one.inspect()["spent"] for one in _live_nodes(cluster.attackers))
+        spent = sum(
+            attacker.inspect()["spent"] for attacker in _live_nodes(cluster.attackers)
+        )
         share = contamination(cluster, key, rng)
         yield Sample(phase, cluster.now(), success, share, asked, sent, spent)
 
 
 def _sent_by_honest(cluster: Cluster) -> int:
     names = {node.name for node in cluster.honest}
-    seen = [node for node in cluster.snapshot().nodes if node.name in names]
-    return sum(it.messages for one in seen for it in one.counters.sent.values())
+    snapshots = [node for node in cluster.snapshot().nodes if node.name in names]
+    return sum(
+        tally.messages for node in snapshots for tally in node.counters.sent.values()
+    )
 
 
 def contamination(cluster: Cluster, key: int, rng: Any) -> float:
@@ -151,8 +157,8 @@ def contamination(cluster: Cluster, key: int, rng: Any) -> float:
     """
     bad = {attacker.id for attacker in cluster.attackers}
     lookers = rng.sample(_live_nodes(cluster.honest), LOOKUPS)
-    found = [contact.id for looker in lookers for contact in looker.lookup(key)]
-    return sum(one in bad for one in found) / len(found)
+    returned = [contact.id for looker in lookers for contact in looker.lookup(key)]
+    return sum(node_id in bad for node_id in returned) / len(returned)
 
 
 def _live_nodes(nodes: Iterable[Any]) -> list[Any]:
@@ -177,11 +183,11 @@ def liars(
             cluster.add_attackers(Eclipse, count, near_bits=0, all_keys=True)
         cluster.advance(SETTLE_S)
         rng = seeded(seed, "liars")
-        found = 0
+        successes = 0
         for _ in range(lookups):
             key = rng.getrandbits(160)
             looker = rng.choice(cluster.honest)
             others = [node.id for node in cluster.honest if node.id != looker.id]
             ids = [contact.id for contact in looker.lookup(key)]
-            found += closest(others, key, 1)[0] in ids
-    return found / lookups
+            successes += closest(others, key, 1)[0] in ids
+    return successes / lookups

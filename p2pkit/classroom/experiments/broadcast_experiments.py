@@ -148,8 +148,8 @@ def mass_failure(
         for node in rng.choices(alive, k=broadcasts):
             number = node.broadcast(b"who is left?")
             cluster.advance(3.0)
-            found = views.delivery(cluster.trace, number).reached
-            reached.append(len(found) / len(alive))
+            receivers = views.delivery(cluster.trace, number).reached
+            reached.append(len(receivers) / len(alive))
         shares = {"reached": mean(reached), "largest": largest}
         return {"share": share, "repair": repair, **shares}
 
@@ -229,7 +229,7 @@ def cost(
         "kilobytes": size / 1000,
         "took_ms": 1000 * spread.took_s,
         "hops": spread.last_hop,
-        "busiest": max(one[-1] for one in spent),
+        "busiest": max(counts[-1] for counts in spent),
     }
 
 

@@ -62,24 +62,26 @@ class ConvergedRing(SmallNetwork):
         node = start or self.rng.choice(self.nodes)
         # With several positions, another one starts the lookup and sends a message.
         places = node.protocol.positions
-        own_positions = [one for one in places if len(places) == 1 and one.me.id == own]
-        before = [one.predecessor for one in own_positions]
-        for one in own_positions:
-            one.predecessor = None
+        own_positions = [
+            place for place in places if len(places) == 1 and place.me.id == own
+        ]
+        before = [place.predecessor for place in own_positions]
+        for place in own_positions:
+            place.predecessor = None
         operation: Operation[Contact] = node.protocol.lookup(key)
-        for one, predecessor in zip(own_positions, before, strict=True):
-            one.predecessor = predecessor
+        for place, predecessor in zip(own_positions, before, strict=True):
+            place.predecessor = predecessor
         try:
-            found = self.sim.run(operation, LOOKUP_TIMEOUT_S).id
+            owner_id = self.sim.run(operation, LOOKUP_TIMEOUT_S).id
         except P2PError:
-            found = None
+            owner_id = None
         last = self._last
         steps = () if last is None else last.steps
         return {
             # A node sends no message to itself, but that still counts as the last hop.
             "hops": 0 if last is None else hops(last) + len(own_positions),
             "timeouts": sum(step.outcome != "answered" for step in steps),
-            "right": found == own,
+            "right": owner_id == own,
         }
 
     def owner(self, key: int) -> int:

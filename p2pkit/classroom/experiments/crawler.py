@@ -66,7 +66,7 @@ class Crawl:
         if not degrees:
             return float(len(self.named))
         responding = (
-            sum(one in self.answers for one in named) for named in others if named
+            sum(peer in self.answers for peer in named) for named in others if named
         )
         share = fmean(
             some / all_ for some, all_ in zip(responding, degrees, strict=True)

@@ -41,9 +41,9 @@ class UploadNetwork:
 
     def advance(self, seconds: float) -> None:
         """Advance time; raise `InvariantViolated` if a node crashes."""
-        seen = len(self.trace)
+        checked = len(self.trace)
         self.sim.advance(seconds)
-        require_no_crash(self.trace[seen:])
+        require_no_crash(self.trace[checked:])
 
     def events(self, kind: type[E]) -> list[tuple[float, str, E]]:
         """Return the time, node and event of all events of one class."""
@@ -57,4 +57,4 @@ class UploadNetwork:
 
 
 def _sent_bytes(node: SimNode) -> int:
-    return sum(one.payload_bytes for one in node.counters.sent.values())
+    return sum(tally.payload_bytes for tally in node.counters.sent.values())

@@ -84,7 +84,7 @@ def workload(
     names = draw(nodes, FILES, FILES, seed, "uniform").names
     holders = {name: rng.sample(range(1, nodes), copies) for name in names}
     spared = {some[0] for some in holders.values()}
-    others = [one for one in range(1, nodes) if one not in spared]
+    others = [index for index in range(1, nodes) if index not in spared]
     if not 0 <= round(dead * nodes) <= len(others):
         reason = f"dead={dead}: only 0 to {len(others)} of {nodes} nodes can crash"
         raise LocalProtocolError(reason + "; node 0 and a holder of each file stay")
@@ -92,12 +92,12 @@ def workload(
     with settled_cluster(PROTOCOLS[design], nodes, seed) as cluster:
         cluster.advance(20)  # routing tables and roles settle
         for name, some in holders.items():
-            for node in (cluster[one] for one in some):
+            for node in (cluster[index] for index in some):
                 node.announce(_key(name)) if design == "DHT" else node.share(name)
         cluster.advance(5)
         cluster.kill(crashed + [0] * crash_founder)
         before = _loads(cluster)
-        found = []
+        hits = []
         took_s = []
         for name in rng.choices(names, k=queries):
             askers = sorted(set(range(1, nodes)) - {*crashed, *holders[name]})
@@ -105,14 +105,14 @@ def workload(
                 reason = "no live node lacks the file to search: lower copies or dead"
                 raise LocalProtocolError(reason)
             began_s = cluster.now()
-            found.append(_search(design, cluster[rng.choice(askers)], name))
+            hits.append(_search(design, cluster[rng.choice(askers)], name))
             took_s.append(cluster.now() - began_s)
             cluster.advance(0.5)  # messages still in flight count too
         pairs = zip(_loads(cluster), before, strict=True)
         spent = [tuple(map(sub, now, then)) for now, then in pairs]
     total = sum(sent for sent, _ in spent)
     return {
-        "found": fmean(found),
+        "found": fmean(hits),
         "messages": total / queries,
         "latency_ms": 1000 * median(took_s),
         "busiest": max(map(sum, spent)) / max(total, 1),

@@ -81,7 +81,10 @@ def one_run(
         cluster.wait_ready()
         cluster.advance(SETTLE_S)
         row: dict[str, Any] = {"nodes": nodes, "dead": dead}
-        known = [{x.to.address for x in one.edges} for one in cluster.snapshot().alive]
+        known = [
+            {edge.to.address for edge in node.edges}
+            for node in cluster.snapshot().alive
+        ]
         row["contacts"] = fmean(map(len, known))
         before = sum_tallies(cluster.counters.sent)[1]
         cluster.advance(upkeep_s)

@@ -70,7 +70,7 @@ def by_bootstrap(cluster: Cluster, rng: Any) -> Addresses:
 def by_cache(cluster: Cluster, rng: Any) -> Addresses:
     """Sample ten addresses from a node's host cache; no message is sent."""
     node = rng.choice(cluster.alive[2:])
-    hosts = [one.rpartition(":") for one in node.inspect()["hosts"]]
+    hosts = [address.rpartition(":") for address in node.inspect()["hosts"]]
     some = rng.sample(hosts, min(10, len(hosts)))
     return [(host, int(port)) for host, _, port in some]
 
@@ -124,8 +124,8 @@ def compare(
                     victims = range(2, len(cluster))
                     cluster.kill(rng.sample(victims, round(dead * len(victims))))
                 for _ in range(draws // 2):
-                    found = _run_method(cluster, use, rng)
-                    rows += [{"after": after, **row} for row in found]
+                    discovered = _run_method(cluster, use, rng)
+                    rows += [{"after": after, **row} for row in discovered]
         return rows
 
     return sweep_rows(one, {"way": list(methods)}, seeds)
@@ -136,11 +136,11 @@ def _run_method(cluster: Cluster, use: Any, rng: Any) -> list[dict[str, Any]]:
     by_address = {node.address: node for node in cluster}
     before = _messages(cluster)
     try:
-        found = [(host, port) for host, port in use(cluster, rng)]
+        addresses = [(host, port) for host, port in use(cluster, rng)]
     except P2PError:
         return []
-    spent = (_messages(cluster) - before) / max(1, len(found))
-    nodes = [by_address[address] for address in found if address in by_address]
+    spent = (_messages(cluster) - before) / max(1, len(addresses))
+    nodes = [by_address[address] for address in addresses if address in by_address]
     return [
         {"node": node.name, "is_dead": node.state != "alive", "messages": spent}
         for node in nodes

@@ -150,12 +150,12 @@ def unaware(
     """
     world = GossipNetwork(Rumor, sites, seed, **settings)
     world.nodes[0].protocol.publish(PAYLOAD)
-    found = [1 - world.informed / sites]
+    fractions = [1 - world.informed / sites]
     world.sim.advance(world.config.round_s / 2)
     for _ in range(rounds):
         world.sim.advance(world.config.round_s)
-        found.append(1 - world.informed / sites)
-    return found
+        fractions.append(1 - world.informed / sites)
+    return fractions
 
 
 def averaging(
@@ -180,11 +180,11 @@ def averaging(
         node.protocol.hold(draw(0.0, 1.0))
     rounds = 2 if pairing == "matching" else 1
     world.sim.advance(world.config.round_s * (1 - 1e-4))
-    found = []
+    variances = []
     for _ in range(cycles + 1):
-        found.append(variance(node.protocol.estimate() for node in world.nodes))
+        variances.append(variance(node.protocol.estimate() for node in world.nodes))
         world.sim.advance(rounds * world.config.round_s)
-    return found
+    return variances
 
 
 def repeat(
@@ -207,6 +207,6 @@ def repeat(
         if not isinstance(result, Epidemic):
             return [{"result": result}]
         more = ("residue", "traffic", "redundancy")
-        return [asdict(result) | {one: getattr(result, one) for one in more}]
+        return [asdict(result) | {metric: getattr(result, metric) for metric in more}]
 
     return sweep_rows(rows_of, {name: values}, seeds, **conditions)

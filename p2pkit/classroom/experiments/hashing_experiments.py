@@ -68,13 +68,15 @@ def ring_balance(
     seeds = list(seeds)
     rows = []
     for v in points:
-        found = [Ring(names(nodes, seed), v).shares() for seed in seeds]
-        pooled = sorted(share * nodes for shares in found for share in shares.values())
+        rings = [Ring(names(nodes, seed), v).shares() for seed in seeds]
+        pooled = sorted(share * nodes for shares in rings for share in shares.values())
         row: dict[str, Any] = {"points": v, "theory": 1 / sqrt(v)}
         row["exact"] = sqrt((nodes - 1) / (nodes * v + 1))
-        row["std"] = fmean(balance(shares).std for shares in found)
+        row["std"] = fmean(balance(shares).std for shares in rings)
         last = len(pooled) - 1
-        row["low"], row["high"] = (pooled[round(at * last)] for at in (0.005, 0.995))
+        row["low"], row["high"] = (
+            pooled[round(quantile * last)] for quantile in (0.005, 0.995)
+        )
         rows.append({**row, "most": pooled[-1]})
     return rows
 
@@ -121,10 +123,10 @@ def moved(
         "way": way.__name__,
         "nodes": nodes,
         "theory": 1 / (nodes + 1),
-        "added": fmean(one.moved for one in grown),
-        "shuffled_added": fmean(one.shuffled for one in grown),
-        "removed": fmean(one.moved for one in shrunk),
-        "shuffled_removed": fmean(one.shuffled for one in shrunk),
+        "added": fmean(change.moved for change in grown),
+        "shuffled_added": fmean(change.shuffled for change in grown),
+        "removed": fmean(change.moved for change in shrunk),
+        "shuffled_removed": fmean(change.shuffled for change in shrunk),
     }
 
 

@@ -95,10 +95,10 @@ class Exploration:
     violation: Violation | None = None  # the first one found, by a shortest path
 
     def __str__(self) -> str:
-        seen = f"{self.layout}: {self.states:,} states, {self.transitions:,} steps"
+        summary = f"{self.layout}: {self.states:,} states, {self.transitions:,} steps"
         if self.violation:
-            return f"{seen}; violation: {self.violation.reason}"
-        return f"{seen}; {'all in order' if self.complete else 'not all there are'}"
+            return f"{summary}; violation: {self.violation.reason}"
+        return f"{summary}; {'all in order' if self.complete else 'not all there are'}"
 
     def __bool__(self) -> bool:
         return self.complete and self.violation is None
@@ -248,7 +248,11 @@ class _Timeless(Fingerprinter):
         if type(value) is Requests:
             return value._pending.items()
         if hasattr(value, "_routes"):
-            return [one for one in vars(value).items() if one[0] != "_routes"]
+            return [
+                attribute
+                for attribute in vars(value).items()
+                if attribute[0] != "_routes"
+            ]
         return super().parts_of(value)
 
     def encode(self, tokens: list[Any]) -> bytes:
@@ -294,8 +298,8 @@ class _RingNode(ModelNode):
     def _timers(self, *, is_periodic: bool) -> list[tuple[float, int]]:
         """Return when each timer of one kind is due, and its index; earliest first."""
         return sorted(
-            (timer.due_s, at)
-            for at, timer in enumerate(self.ctx.timers.pending)
+            (timer.due_s, index)
+            for index, timer in enumerate(self.ctx.timers.pending)
             if timer.call and (timer.delay_s > PERIODIC_MIN_S) == is_periodic
         )
 
@@ -398,22 +402,26 @@ class RingModel:
         self.spares = spares
         self.spared = 0
         gap = (1 << config.id_bits) // len(layout)
-        addresses = [(f"127.0.0.{at + 1}", 6881) for at in range(len(layout))]
-        self.contacts = [Contact(at * gap, one) for at, one in enumerate(addresses)]
-        self.names = [f"{letter}{at}" for at, letter in enumerate(layout)]
-        self.index_of = {me.address: at for at, me in enumerate(self.contacts)}
+        addresses = [(f"127.0.0.{index + 1}", 6881) for index in range(len(layout))]
+        self.contacts = [
+            Contact(index * gap, address) for index, address in enumerate(addresses)
+        ]
+        self.names = [f"{letter}{index}" for index, letter in enumerate(layout)]
+        self.index_of = {me.address: index for index, me in enumerate(self.contacts)}
         self.machines = [
             NodeMachine(protocol, config, me, self.index_of) for me in self.contacts
         ]
-        self.by_id = {me.id: self.names[at] for at, me in enumerate(self.contacts)}
+        self.by_id = {
+            me.id: self.names[index] for index, me in enumerate(self.contacts)
+        }
 
     def initial_state(self, events: int) -> RingState:
         """Return the initial state: members join in turn and the ring stabilizes."""
         count = len(self.names)
         world = RingState((NOT_JOINED,) * count, (), frozenset(), count)
-        members = [at for at, name in enumerate(self.names) if name[0] != "N"]
-        for at in members:
-            world = self.settle(self.apply_step(world, ("join", self.names[at])), 3)
+        members = [index for index, name in enumerate(self.names) if name[0] != "N"]
+        for index in members:
+            world = self.settle(self.apply_step(world, ("join", self.names[index])), 3)
         world = self.settle(world, SETTLE_ROUNDS)
         ring = self.ring(world)
         if len(ring) < len(members) or not is_ideal(ring, self.alive(world)):
@@ -461,21 +469,21 @@ class RingModel:
         """Return the repair steps of the nodes that have no request in flight."""
         waiting = {flight.asker for flight in world.flights}
         return [
-            ("repair", self.names[at])
-            for at, state in enumerate(world.nodes)
+            ("repair", self.names[index])
+            for index, state in enumerate(world.nodes)
             if state >= 0
-            and at not in waiting
-            and self.machines[at].tables[state].repairs
+            and index not in waiting
+            and self.machines[index].tables[state].repairs
         ]
 
     def events(self, world: RingState) -> Iterator[Step]:
         """Yield the joins and failures that can happen."""
-        for at, name in enumerate(self.names):
-            if name[0] == "N" and world.nodes[at] == NOT_JOINED:
+        for index, name in enumerate(self.names):
+            if name[0] == "N" and world.nodes[index] == NOT_JOINED:
                 if len(world.busy) < self.max_busy:
                     yield "join", name
-            elif name[0] != "S" and world.nodes[at] >= 0:
-                if self.spares and self._strands_member(world, at):
+            elif name[0] != "S" and world.nodes[index] >= 0:
+                if self.spares and self._strands_member(world, index):
                     self.spared += 1
                 else:
                     yield "fail", name
@@ -484,33 +492,33 @@ class RingModel:
         """Return whether this failure would leave a member without a live successor."""
         name = self.names[victim]
         alive = self.alive(world) - {name}
-        others = [one for one in self.ring(world) if one.name != name]
-        return any(first_alive(one, alive) is None for one in others)
+        others = [member for member in self.ring(world) if member.name != name]
+        return any(first_alive(member, alive) is None for member in others)
 
     # --- transitions --------------------------------------------------------------
 
     def apply_step(self, world: RingState, step: Step) -> RingState:
         """Return the state after a step."""
-        at = self.names.index(step[1])
-        others = tuple(flight for flight in world.flights if flight.asker != at)
+        index = self.names.index(step[1])
+        others = tuple(flight for flight in world.flights if flight.asker != index)
         match step[0]:
             case "join":
                 first = [i for i, state in enumerate(world.nodes) if state >= 0][:1]
                 through = tuple(self.contacts[i].address for i in first)
-                world = world._replace(left=world.left - 1, busy=world.busy | {at})
-                world = self._with_state(world, at, 0)
-                world = self._apply_input(world, at, "join", through)
+                world = world._replace(left=world.left - 1, busy=world.busy | {index})
+                world = self._with_state(world, index, 0)
+                world = self._apply_input(world, index, "join", through)
             case "fail":
                 world = world._replace(flights=others, left=world.left - 1)
-                world = self._with_state(world, at, DEAD)
+                world = self._with_state(world, index, DEAD)
             case "exchange":
                 world = self._exchange(world, int(step[3]))
             case "time-out":
                 world = world._replace(flights=others)
-                world = self._apply_input(world, at, "timeout")
+                world = self._apply_input(world, index, "timeout")
             case "repair":
-                world = world._replace(busy=world.busy | {at})
-                world = self._apply_input(world, at, "repair")
+                world = world._replace(busy=world.busy | {index})
+                world = self._apply_input(world, index, "repair")
         waiting = {flight.asker for flight in world.flights}
         return world._replace(busy=world.busy & waiting)
 
@@ -520,8 +528,14 @@ class RingModel:
         ours, theirs = self.contacts[asker].address, self.contacts[to].address
         state, sent = self.machines[to].react(world.nodes[to], "receive", ours, request)
         world = self._with_state(world._replace(flights=flights), to, state)
-        answers = [one for one in sent if one[0] == ours and one[1].tid == request.tid]
-        world = self._send(world, to, [one for one in sent if one not in answers])
+        answers = [
+            outgoing
+            for outgoing in sent
+            if outgoing[0] == ours and outgoing[1].tid == request.tid
+        ]
+        world = self._send(
+            world, to, [outgoing for outgoing in sent if outgoing not in answers]
+        )
         for _, answer in answers:
             world = self._apply_input(world, asker, "receive", theirs, answer)
         return world
@@ -548,16 +562,16 @@ class RingModel:
 
     def ring(self, world: RingState) -> Ring:
         """Return each member's neighbors; a node without a successor has not joined."""
-        found = []
-        for at, state in enumerate(world.nodes):
-            me = self.contacts[at]
-            tables = self.machines[at].tables[max(state, 0)]
+        members = []
+        for index, state in enumerate(world.nodes):
+            me = self.contacts[index]
+            tables = self.machines[index].tables[max(state, 0)]
             if state >= 0 and tables.successors:
                 after = tuple(self.by_id[successor] for successor in tables.successors)
                 before = tables.predecessor
                 name = None if before is None else self.by_id[before]
-                found.append(MemberState(self.names[at], me.id, after, name))
-        return tuple(found)
+                members.append(MemberState(self.names[index], me.id, after, name))
+        return tuple(members)
 
     def trace_step(self, step: Step, world: RingState) -> TraceStep:
         """Return a step and its resulting ring, as an entry of a counterexample."""
@@ -584,13 +598,13 @@ def broken_invariant(ring: Ring, alive: frozenset[str]) -> str:
     'b has no living successor'
     """
     following: dict[str, str] = {}
-    members = {one.name: one.id for one in ring}
-    for one in ring:
-        if (after := first_alive(one, alive)) is None:
-            return f"{one.name} has no living successor"
+    members = {member.name: member.id for member in ring}
+    for member in ring:
+        if (after := first_alive(member, alive)) is None:
+            return f"{member.name} has no living successor"
         if after not in members:
-            return f"{one.name} follows {after}, which is no member"
-        following[one.name] = after
+            return f"{member.name} follows {after}, which is no member"
+        following[member.name] = after
     circles = cycles_of(following)
     if len(circles) > 1:
         return "there are two rings: " + " and ".join(map(_format_cycle, circles))
@@ -603,12 +617,12 @@ def broken_invariant(ring: Ring, alive: frozenset[str]) -> str:
 
 def is_ideal(ring: Ring, alive: frozenset[str]) -> bool:
     """Return whether every member has the correct successor and predecessor."""
-    names = [one.name for one in ring]
+    names = [member.name for member in ring]
     return all(
-        one.successors[0] == names[(at + 1) % len(names)]
-        and one.successors[0] in alive
-        and one.predecessor == names[at - 1]
-        for at, one in enumerate(ring)
+        member.successors[0] == names[(index + 1) % len(names)]
+        and member.successors[0] in alive
+        and member.predecessor == names[index - 1]
+        for index, member in enumerate(ring)
     )
 
 

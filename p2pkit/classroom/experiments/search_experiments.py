@@ -160,8 +160,8 @@ def tree_coverage(
     overlay = Overlay(links, seed)
     outcomes = {ttl: overlay.search(0, NO_FILE, Flood(ttl=ttl)) for ttl in ttls}
     return [
-        {"ttl": ttl, "reached": len(one.heard) - 1, "messages": one.questions}
-        for ttl, one in outcomes.items()
+        {"ttl": ttl, "reached": len(outcome.heard) - 1, "messages": outcome.questions}
+        for ttl, outcome in outcomes.items()
     ]
 
 
@@ -213,7 +213,7 @@ def compare(
     links = network(kind, nodes, degree, seed)
     size = 1 + max(b for _, b in links)
     overlay = Overlay(links, seed)
-    found = []
+    rows = []
     for number, share in enumerate(replication):
         copies = max(1, round(share * size))
         equal = zipf(searches, 0)
@@ -223,8 +223,8 @@ def compare(
         for asker, name in with_progress(content.queries(searches, f"{seed}/{number}")):
             for way, rule in (ways or rules()).items():
                 row = _search(overlay, content, asker, name, rule, late_s)
-                found.append({"replication": share, "way": way, **row})
-    return found
+                rows.append({"replication": share, "way": way, **row})
+    return rows
 
 
 def strategies(
@@ -267,7 +267,7 @@ def strategies(
     size = 1 + max(b for _, b in links)
     overlay = Overlay(links, seed)
     popularity = zipf(files, exponent)
-    found = []
+    rows = []
     walk = RandomWalk(walkers=1, most=1_000_000)
     for name in names:
         counts = replicate(popularity, round(copies * size), name, size)
@@ -279,8 +279,8 @@ def strategies(
             ]
             rank = content.names.index(text) + 1
             row = {"rank": rank, "copies": counts[rank - 1], "steps": size_steps}
-            found.append({"strategy": name, **row})
-    return found
+            rows.append({"strategy": name, **row})
+    return rows
 
 
 def _search(

@@ -106,7 +106,7 @@ class Group(SmallNetwork):
 
     def sent(self) -> int:
         """Return how many datagrams all members have sent."""
-        sent = (one for node in self.nodes for one in node.counters.sent.items())
+        sent = (pair for node in self.nodes for pair in node.counters.sent.items())
         return sum(tally.messages for name, tally in sent if name != "PushPull")
 
     def view_sizes(self) -> list[int]:
@@ -154,7 +154,7 @@ class Group(SmallNetwork):
             joins = []
             for node in wave:
                 via = self.rng.sample(inside, min(BOOTSTRAP_PEERS, len(inside)))
-                known = [one.me.address for one in via]
+                known = [member.me.address for member in via]
                 joins.append(node.protocol.bootstrap(known))
             for operation in joins:
                 self.sim.run(operation, JOIN_S)
@@ -257,8 +257,8 @@ def death(n: int, seed: int, **settings: Any) -> dict[str, float]:
         for record, change in group.reports(ViewChanged)
         if change.peer == victim.me.id
     ]
-    suspected = [at for at, state in changes if state == "suspect"]
-    dead = [at for at, state in changes if state == "dead"]
+    suspected = [at_s for at_s, state in changes if state == "suspect"]
+    dead = [at_s for at_s, state in changes if state == "dead"]
     return {
         "suspected_s": min(suspected, default=math.nan),
         "dead_s": min(dead, default=math.nan),
@@ -343,15 +343,15 @@ def halves(
     that second.
     """
     group = Group(n, seed, dead_probe_s=dead_probe_s, rejoin=rejoin)
-    seen = []
+    mean_sizes = []
     for second in range(seconds):
-        seen.append(sum(group.view_sizes()) / n)
+        mean_sizes.append(sum(group.view_sizes()) / n)
         if second == cut_s:
             group.partition(group.nodes[: n // 2], group.nodes[n // 2 :])
         if second == whole_s:
             group.partition()
         group.advance(1.0)
-    return seen
+    return mean_sizes
 
 
 def outsider(n: int, seed: int) -> tuple[Counter[str], dict[str, int]]:

@@ -83,7 +83,7 @@ def summary(ledger: Ledger, news: bytes, nodes: int = 16) -> dict[str, float]:
     that had to be delivered, once to each other node.
     """
     return {
-        "messages": sum(said.messages for said, _ in ledger.by_type.values()),
+        "messages": sum(tally.messages for tally, _ in ledger.by_type.values()),
         "said_bytes": ledger.said_bytes,
         "packets": ledger.packets,
         "wire_bytes": ledger.wire_bytes,
@@ -95,8 +95,11 @@ def _all_subscribed(cluster: Cluster) -> bool:
     """Return whether every node has received all its neighbors' subscriptions."""
     degree = min(DEGREE, len(cluster) - 1)
     details = [node.details or {} for node in cluster.snapshot(details=True).nodes]
-    peers = (detail["neighbors"] for detail in details)
-    return all(sum(TOPIC in topics for _, topics in peer) == degree for peer in peers)
+    neighbor_lists = (detail["neighbors"] for detail in details)
+    return all(
+        sum(TOPIC in topics for _, topics in neighbors) == degree
+        for neighbors in neighbor_lists
+    )
 
 
 def _broadcast(way: str, cluster: Cluster, news: bytes) -> None:

@@ -130,7 +130,7 @@ class CourseFiles:
         """Return the attempt that a student's overrides are for."""
         attempt = work.attempt if work else ""
         lapsed = work.lapsed if work else ()
-        contents = {id_: one.content for id_, one in self.ledger.attempts.items()}
+        contents = {id_: stored.content for id_, stored in self.ledger.attempts.items()}
         content = contents.get(attempt)
         same_file = frozenset(id_ for id_ in contents if contents[id_] == content)
         return Subject(student, slug, attempt, same_file, frozenset(lapsed))
@@ -158,18 +158,18 @@ class CourseFiles:
 def pending_answers(files: CourseFiles, slug: str) -> list[tuple[str, str]]:
     """Return the question and the student of each answer without points, in order."""
     table = files.overrides()
-    given = {}
+    scored = {}
     for student, work in sorted(files.works(slug).items()):
         rows = [
-            it.override for it in table.applying(files.subject(slug, student, work))
+            row.override for row in table.applying(files.subject(slug, student, work))
         ]
         if work.is_graded and not any(row.is_final for row in rows):
-            given[student] = {row.check for row in rows if row.points is not None}
+            scored[student] = {row.check for row in rows if row.points is not None}
     return [
         (check, student)
         for check in files.course.written(slug)
-        for student in given
-        if check not in given[student]
+        for student in scored
+        if check not in scored[student]
     ]
 
 
@@ -216,7 +216,7 @@ class StudentLab:
 
     def _partners(self, what: str) -> list[str]:
         team = self.work.team if self.work else ()
-        partners = ", ".join(one for one in team if one != self.student)
+        partners = ", ".join(member for member in team if member != self.student)
         return [f"Each partner needs their own {what}: {partners}."] if partners else []
 
     def _overrides(self) -> list[Override]:

@@ -53,13 +53,15 @@ class LabDecisions:
         """Return the lines that begin with a student, or list them."""
         listed = re.compile(rf"(: |, |for ){re.escape(student)}($|[,;]| \()")
         own = f"{student}.{self.slug}: "
-        return [it for it in self.lines if it.startswith(own) or listed.search(it)]
+        return [
+            line for line in self.lines if line.startswith(own) or listed.search(line)
+        ]
 
     # Unassigned work
 
     def unassigned(self) -> list[str]:
         """Return the labels of the work that matches no student, or several."""
-        rows = (found[1] for it in self.lines if (found := UNASSIGNED.search(it)))
+        rows = (match[1] for line in self.lines if (match := UNASSIGNED.search(line)))
         return list(dict.fromkeys(label for label, *_ in csv.reader(rows)))
 
     def owners(self, label: str) -> str:

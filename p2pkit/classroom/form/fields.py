@@ -121,14 +121,14 @@ def close(widget: Any) -> None:
 def button(label: str, action: Callable[[], None]) -> Any:
     """Return a button as wide as its label."""
     widgets = load("ipywidgets", "notebook")
-    made = widgets.Button(description=label, layout={"width": "auto"})
+    widget = widgets.Button(description=label, layout={"width": "auto"})
 
     def on_click(_: object) -> None:
         with LOCK:
             action()
 
-    made.on_click(on_click)
-    return made
+    widget.on_click(on_click)
+    return widget
 
 
 def dropdown(label: str) -> Any:

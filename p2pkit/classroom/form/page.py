@@ -139,7 +139,9 @@ class StudentPage:
         choice = fields.dropdown("Counts")
         fields.offer(choice, {default: default} | labels, default)
         editor = self._editor([choice], StudentLab.chosen, StudentLab.choose)
-        folds = [fields.folded(it, self._texts(id_)) for id_, it in attempts.items()]
+        folds = [
+            fields.folded(title, self._texts(id_)) for id_, title in attempts.items()
+        ]
         return [fields.heading("Attempts"), html_widget("".join(folds)), *editor]
 
     def _texts(self, attempt: str) -> list[str]:
@@ -151,7 +153,9 @@ class StudentPage:
         except LabError as error:
             return [f"({error})"]
         source = course.source(slug)
-        answers = [written_answer(cells, it, source) for it in course.written(slug)]
+        answers = [
+            written_answer(cells, question, source) for question in course.written(slug)
+        ]
         return [*answers, *other_texts(cells, source)]
 
     def _editor(

@@ -77,7 +77,7 @@ class OverridesTable:
     def applying(self, subject: Subject) -> list[Row]:
         """Return the rows that apply to an attempt."""
         return [
-            it for it in self.rows_of(subject) if subject.is_affected_by(it.override)
+            row for row in self.rows_of(subject) if subject.is_affected_by(row.override)
         ]
 
     def row_with(self, subject: Subject, column: str) -> Row | None:
@@ -119,7 +119,7 @@ class OverridesTable:
     def move(self, subject: Subject, override: Override, attempt: str) -> None:
         """Set the attempt of a row, or delete the row for `REMOVE`."""
         old = next(
-            (it for it in self.rows_of(subject) if it.override == override), None
+            (row for row in self.rows_of(subject) if row.override == override), None
         )
         if old is None:
             reason = f"{self.path} no longer has that row: press Reload"
@@ -211,14 +211,14 @@ class _CsvTable:
         offset = len(records) - len(sheet.rows)
         missing = [name for name in cells if name not in sheet.columns]
         columns = [*sheet.columns, *missing]
-        for at, row in enumerate(sheet.rows):
+        for index, row in enumerate(sheet.rows):
             if missing and row == sheet.rows[sheet.headings_at]:
                 headings = dict(enumerate(missing, start=len(row)))
-                records[at + offset] = self._with(records[at + offset], headings)
+                records[index + offset] = self._with(records[index + offset], headings)
         values = {columns.index(name): text for name, text in cells.items()}
         if number is not None:
-            at = number - 1 + offset
-            records[at] = self._with(records[at], values)
+            index = number - 1 + offset
+            records[index] = self._with(records[index], values)
             return "".join(records)
         if not records[-1].endswith(("\r", "\n")):
             records[-1] += self._file.newline
@@ -229,7 +229,7 @@ class _CsvTable:
         """Return the text without a row."""
         records = self._records()
         first = 1 - (len(records) - len(self._sheet.rows))  # see `edited`
-        return "".join(it for n, it in enumerate(records, first) if n != number)
+        return "".join(record for n, record in enumerate(records, first) if n != number)
 
     def _records(self) -> list[str]:
         """Split the text into rows; one with a quoted cell may span several lines."""

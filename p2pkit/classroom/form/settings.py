@@ -67,26 +67,30 @@ def _with_comments_in_place(old: str, new: str) -> str:
     before = old.split("\n")
     lines = new.split("\n")
     pairs = enumerate(zip(before, lines, strict=False))
-    at = next((n for n, (was, now) in pairs if was != now), len(before))
-    if len(lines) <= len(before) or not "".join(before[at:]).lstrip().startswith("["):
+    index = next((n for n, (was, now) in pairs if was != now), len(before))
+    if len(lines) <= len(before) or not "".join(before[index:]).lstrip().startswith(
+        "["
+    ):
         return new
-    added = lines.pop(at)
-    while at > 0 and lines[at - 1].lstrip()[:1] in ("", "#"):
-        at -= 1
-    return "\n".join([*lines[:at], added, *lines[at:]])
+    added = lines.pop(index)
+    while index > 0 and lines[index - 1].lstrip()[:1] in ("", "#"):
+        index -= 1
+    return "\n".join([*lines[:index], added, *lines[index:]])
 
 
 def _with_lost_comments(old: str, new: str) -> str:
     """Turn a removed line into a comment if it ended with one."""
     lines = new.splitlines(keepends=True)
-    for at, line in enumerate(old.splitlines(keepends=True)):
+    for index, line in enumerate(old.splitlines(keepends=True)):
         if not _keeps_comments(line, new):
-            lines.insert(at, f"# {line}")
+            lines.insert(index, f"# {line}")
     return "".join(lines)
 
 
 def _keeps_comments(old: str, new: str) -> bool:
-    return all(new.count(one) >= old.count(one) for one in re.findall(r"#.*", old))
+    return all(
+        new.count(comment) >= old.count(comment) for comment in re.findall(r"#.*", old)
+    )
 
 
 def _has_values(text: str, expected: Mapping[Key, Any]) -> bool:

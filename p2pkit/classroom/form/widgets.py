@@ -41,8 +41,8 @@ def grading_form(
     ipywidgets.VBox
         The form, which a notebook displays.
     """
-    given = {"course": course, "out": out}
-    folders = {name: Path(folder) for name, folder in given.items() if folder}
+    passed = {"course": course, "out": out}
+    folders = {name: Path(folder) for name, folder in passed.items() if folder}
     return _Form(Path(settings), folders).box
 
 
@@ -166,7 +166,7 @@ class _Form:
             self._student.index = (self._student.index + 1) % len(self._student.options)
 
     def _next_pending(self) -> None:
-        """Go on with this question's pending answers, and then with the next one's."""
+        """Show the next pending answer to this question, or else to the next one."""
         if not self._may_leave():
             return
         try:
@@ -183,7 +183,11 @@ class _Form:
             self._offer_choices(files)  # grading may have added students
             questions = list(files.course.written(self._lab.value))
             shown = self._question.index, self._student.value
-            later = [it for it in pending if (questions.index(it[0]), it[1]) > shown]
+            later = [
+                answer
+                for answer in pending
+                if (questions.index(answer[0]), answer[1]) > shown
+            ]
             question, student = (later or pending)[0]
             self._question.value = question
             self._student.value = student

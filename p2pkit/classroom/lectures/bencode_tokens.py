@@ -44,28 +44,28 @@ def bencode_tokens(data: bytes) -> Iterator[Token]:
     4 b'1:q' 'q'
     7 b'e' dictionary ends
     """
-    at = 0
+    offset = 0
     is_key = False
     open_ones: list[str] = []
-    while at < len(data):
-        first = data[at : at + 1]
+    while offset < len(data):
+        first = data[offset : offset + 1]
         if first == b"e" and open_ones:
             kind = open_ones.pop()
-            yield Token(at, first, len(open_ones), f"{kind} ends")
-            at += 1
+            yield Token(offset, first, len(open_ones), f"{kind} ends")
+            offset += 1
             is_key = True  # the container that just ended was a value
         elif first in (b"d", b"l"):
             kind = "dictionary" if first == b"d" else "list"
-            yield Token(at, first, len(open_ones), f"{kind} begins")
+            yield Token(offset, first, len(open_ones), f"{kind} begins")
             open_ones.append(kind)
-            at += 1
+            offset += 1
             is_key = kind == "dictionary"
         else:
-            raw, means = _scalar(data, at)
+            raw, means = _scalar(data, offset)
             names = is_key and open_ones[-1] == "dictionary"
             shown = f"key {means.strip(chr(39))}" if names else means
-            yield Token(at, raw, len(open_ones), shown)
-            at += len(raw)
+            yield Token(offset, raw, len(open_ones), shown)
+            offset += len(raw)
             is_key = not names
 
 
@@ -81,8 +81,9 @@ def bencode_outline(data: bytes) -> str:
       8 e               dictionary ends
     """
     return "\n".join(
-        f"{one.at:3} {_printable_text(one.raw):16}{'    ' * one.depth}{one.means}"
-        for one in bencode_tokens(data)
+        f"{token.at:3} {_printable_text(token.raw):16}"
+        f"{'    ' * token.depth}{token.means}"
+        for token in bencode_tokens(data)
     )
 
 

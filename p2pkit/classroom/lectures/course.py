@@ -119,7 +119,7 @@ def student_files(source: Path, *, with_labs: bool = False) -> dict[str, bytes]:
     paths = [path for pattern in others for path in source.glob(pattern)]
     kept = [path.relative_to(source).as_posix() for path in paths]
     files = {}
-    for old, new in (moved | {one: one for one in kept}).items():
+    for old, new in (moved | {path: path for path in kept}).items():
         text = (source / old).read_text("utf-8")
         if old.endswith(".py"):
             files[new] = text.encode()

@@ -36,11 +36,11 @@ def anatomy(packet: Any) -> pd.DataFrame:
     import pandas as pd
 
     rows: list[tuple[str, int, int, str, str, str]] = []
-    at = 0
+    offset = 0
     for layer, fields in reversed(packet.build_ps()[1]):
         for raw, field, says in _parts(layer, fields):
-            rows.append((layer.name, at, len(raw), raw.hex(" "), field, says))
-            at += len(raw)
+            rows.append((layer.name, offset, len(raw), raw.hex(" "), field, says))
+            offset += len(raw)
     return pd.DataFrame(rows, columns=["layer", "at", "size", "bytes", "field", "says"])
 
 
@@ -88,9 +88,13 @@ def _parts(layer: Any, fields: list[Any]) -> list[tuple[bytes, str, str]]:
 
 def _keyed_layer_parts(layer: Any, fields: list[Any]) -> list[tuple[bytes, str, str]]:
     """Return rows for a layer: its first field, then all key-value fields as one."""
-    before = [one for one in fields if one[0].name not in {k.name for k in layer.keyed}]
+    before = [
+        built for built in fields if built[0].name not in {k.name for k in layer.keyed}
+    ]
     head = [(raw, field.name, str(shown)) for field, shown, raw in before[:1] if raw]
-    names = [one.name for one in layer.keyed if layer.getfieldval(one.name) is not None]
+    names = [
+        field.name for field in layer.keyed if layer.getfieldval(field.name) is not None
+    ]
     rest = layer.self_build()[sum(len(raw) for raw, *_ in head) :]
     return [*head, (rest, "map", ", ".join(names))]
 

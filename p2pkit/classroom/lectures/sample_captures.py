@@ -50,7 +50,7 @@ def swim(path: Path) -> None:
         cluster.add(2)
         cluster.wait_ready()
         cluster.kill(4)
-        cluster.wait_until(lambda one: bool(agreement(one.snapshot())), 60)
+        cluster.wait_until(lambda group: bool(agreement(group.snapshot())), 60)
 
 
 def forged(path: Path) -> None:
@@ -96,7 +96,10 @@ def plumtree(path: Path) -> None:
                 cluster.advance(0.5)
 
 
-SAMPLES = {one.__name__: one for one in (forged, gnutella, kademlia, plumtree, swim)}
+SAMPLES = {
+    recorder.__name__: recorder
+    for recorder in (forged, gnutella, kademlia, plumtree, swim)
+}
 """The function that generates each sample, by name."""
 
 SHOWN_PACKETS = {"kademlia": "query find_node 00010203", "gnutella": "Gnutella Ping"}
@@ -105,12 +108,12 @@ SHOWN_PACKETS = {"kademlia": "query find_node 00010203", "gnutella": "Gnutella P
 
 def tshark_dissections() -> dict[str, dict[int, str]]:
     """Return tshark's dissections of the packets that the lectures show."""
-    found = {}
+    dissections = {}
     for name, summary in SHOWN_PACKETS.items():
         packets = Packets.sample(name)
         index = first_with(packets, summary)
-        found[name] = {index: view_by_tshark(packets.path, index)}
-    return found
+        dissections[name] = {index: view_by_tshark(packets.path, index)}
+    return dissections
 
 
 def main() -> None:

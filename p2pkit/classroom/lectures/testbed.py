@@ -89,17 +89,17 @@ class Testbed:
 
         Raises `CaptureError` if the capture lost packets.
         """
-        found: list[Any] = []
+        sniffed: list[Any] = []
         if cluster.run.is_virtual:
             with cluster.messages(MAX_MESSAGES) as window:
-                yield found
-            at = {x.name: x.address for x in cluster}
+                yield sniffed
+            addresses = {node.name: node.address for node in cluster}
             build = import_layers("workbench").datagram
-            found += (
+            sniffed += (
                 build(
                     cluster.protocol_class,
-                    at[flight.source],
-                    at[flight.target],
+                    addresses[flight.source],
+                    addresses[flight.target],
                     flight.data,
                 )
                 for flight in window.flights
@@ -108,7 +108,7 @@ class Testbed:
         capture = cluster.capture(source="ring" if self.private else "tap")
         packets = capture.__enter__()
         try:
-            yield found
+            yield sniffed
         finally:
             with redirect_stdout(io.StringIO()):  # mute its summary; checked below
                 capture.__exit__(None, None, None)
@@ -116,7 +116,7 @@ class Testbed:
         if balance.lost or balance.trouble:
             reason = f"the capture is incomplete ({balance}): run the cell again"
             raise CaptureError(reason)
-        found += (one["IP"] for one in packets.packets() if "UDP" in one)
+        sniffed += (frame["IP"] for frame in packets.packets() if "UDP" in frame)
 
     def spoof(self, cluster: Cluster, packet: Any, watch_s: float = 0.0) -> list[Any]:
         """Send a scapy packet with `Cluster.forge`; return it and the responses.
@@ -130,14 +130,16 @@ class Testbed:
             raise ClusterError(reason)
         (packet,) = meant
         before = {node.address: _messages_handled(node) for node in cluster.alive}
-        with self.sniff(cluster) as found:
+        with self.sniff(cluster) as sniffed:
             cluster.forge(packet)
             to = packet["IP"].dst, packet["UDP"].dport
             (receiver,) = (node for node in cluster.alive if node.address == to)
             cluster.wait_until(lambda _: _messages_handled(receiver) > before[to])
             cluster.advance(watch_s)
         ends = {to, (packet["IP"].src, packet["UDP"].sport)}
-        return [x for x in found if {(x.src, x.sport), (x.dst, x.dport)} == ends]
+        return [
+            ip for ip in sniffed if {(ip.src, ip.sport), (ip.dst, ip.dport)} == ends
+        ]
 
 
 class _Victim(KademliaProber):
@@ -157,5 +159,5 @@ def add_victim(cluster: Cluster) -> Node:
 
 def _messages_handled(node: Node) -> int:
     counters = node.counters
-    received = sum(one.messages for one in counters.received.values())
+    received = sum(tally.messages for tally in counters.received.values())
     return received + sum(counters.rejected.values())

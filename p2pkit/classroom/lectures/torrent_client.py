@@ -75,7 +75,7 @@ class TorrentClient(Closing):
     def put(self, value: bytes) -> Id:
         """Store an immutable item, and return its key."""
         key = self._session.dht_put_immutable_item(value)
-        self._wait(self._lt.dht_put_alert, "put", lambda one: one.target == key)
+        self._wait(self._lt.dht_put_alert, "put", lambda alert: alert.target == key)
         return Id.parse(key.to_bytes())
 
     def get(self, key: Id) -> Any:
@@ -83,7 +83,7 @@ class TorrentClient(Closing):
         wanted = self._hash(key)
         self._session.dht_get_immutable_item(wanted)
         kind = self._lt.dht_immutable_item_alert
-        alert = self._wait(kind, "get", lambda one: one.target == wanted)
+        alert = self._wait(kind, "get", lambda alert: alert.target == wanted)
         try:
             item = alert.item["value"] if self.version.startswith("2.0") else alert.item
         except RuntimeError:  # libtorrent 2.0 found none; 2.1 then has an empty one
@@ -99,8 +99,8 @@ class TorrentClient(Closing):
         wanted = self._hash(infohash)
         self._session.dht_get_peers(wanted)
         kind = self._lt.dht_get_peers_reply_alert
-        found = self._wait(kind, "get_peers", lambda one: one.info_hash == wanted)
-        return list(found.peers())
+        reply = self._wait(kind, "get_peers", lambda alert: alert.info_hash == wanted)
+        return list(reply.peers())
 
     def close(self) -> None:
         """Leave the DHT; the session shuts down in the background."""

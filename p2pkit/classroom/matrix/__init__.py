@@ -27,8 +27,8 @@ def all_attacks() -> list[Attack]:
     The add-ons' attacks are loaded on first use, since they import this package.
     """
     by_system: dict[str, list[Attack]] = {}
-    for one in chain(dht.ATTACKS, groups.ATTACKS, *load_all(ATTACK_MATRIX).values()):
-        by_system.setdefault(one.system.lower(), []).append(one)
+    for attack in chain(dht.ATTACKS, groups.ATTACKS, *load_all(ATTACK_MATRIX).values()):
+        by_system.setdefault(attack.system.lower(), []).append(attack)
     return [*chain(*by_system.values())]
 
 
@@ -43,19 +43,23 @@ def rows(variant: str | None = None, runs: int = 6, seed: int = 7) -> Iterator[C
         The number of seeds behind each cell, and the first one.
     """
     attacks = all_attacks()
-    known = dict.fromkeys(one.system.lower() for one in attacks)
+    known = dict.fromkeys(attack.system.lower() for attack in attacks)
     systems = select_variants(variant and variant.lower(), known, runs)
-    indices = [i for i, one in enumerate(attacks) if one.system.lower() in systems]
+    indices = [
+        i for i, attack in enumerate(attacks) if attack.system.lower() in systems
+    ]
     seeds = range(seed, seed + runs)
-    jobs = [(i, *it) for i in indices for it in product(attacks[i].cases, seeds)]
-    found: dict[tuple[int, str, int], Outcome] = {}
+    jobs = [(i, *run) for i in indices for run in product(attacks[i].cases, seeds)]
+    finished: dict[tuple[int, str, int], Outcome] = {}
     with closing(map_parallel(_run, jobs, here_too=True)) as results:
         for number, index in enumerate(indices, 1):
             attack = attacks[index]
-            while any(job not in found for job in jobs if job[0] == index):
+            while any(job not in finished for job in jobs if job[0] == index):
                 done, outcome = next(results)
-                found[jobs[done]] = outcome
-            outcomes = {x: [found[index, x, s] for s in seeds] for x in attack.cases}
+                finished[jobs[done]] = outcome
+            outcomes = {
+                case: [finished[index, case, s] for s in seeds] for case in attack.cases
+            }
             yield from cells(attack, outcomes, f"[{number}/{len(indices)}] ")
 
 
@@ -68,7 +72,9 @@ def cells(
     attack: Attack, outcomes: Mapping[str, Sequence[Outcome]], prefix: str = ""
 ) -> Iterator[Cell]:
     """Yield one attack's result against each defense, given the runs' outcomes."""
-    harm = {case: fmean(one.harm for one in it) for case, it in outcomes.items()}
+    harm = {
+        case: fmean(outcome.harm for outcome in runs) for case, runs in outcomes.items()
+    }
     name = f"{attack.system}: {attack.name}"
     setting = f"{prefix}{name} (harm: {attack.harm})"
     for case, some in outcomes.items():

@@ -87,10 +87,12 @@ def bad_reads(
             cluster[0].put_item(item)
         readers = cluster.honest[1 : 1 + READERS]
         if signed:
-            found = [reader.get_mutable(newest.public) == newest for reader in readers]
+            successes = [
+                reader.get_mutable(newest.public) == newest for reader in readers
+            ]
         else:
-            found = [reader.get(key) == newest.value for reader in readers]
-        return _outcome(cluster, 1 - fmean(found))
+            successes = [reader.get(key) == newest.value for reader in readers]
+        return _outcome(cluster, 1 - fmean(successes))
 
 
 def routing(seed: int, attacked: bool, **settings: Any) -> Outcome:
@@ -102,13 +104,13 @@ def routing(seed: int, attacked: bool, **settings: Any) -> Outcome:
     rng = seeded(seed, "routing")
     missed = []
     with _network(seed, **settings) as cluster:
-        honest = [one.id for one in cluster]
+        honest = [node.id for node in cluster]
         if attacked:
             _add_attackers(cluster, Eclipse, NODES, near_bits=0, all_keys=True)
         for node in 4 * cluster.add(READERS):
             key = rng.getrandbits(ID_BITS)
-            found = [contact.id for contact in node.lookup(key)]
-            missed.append(closest(honest, key, 1)[0] not in found)
+            returned = [contact.id for contact in node.lookup(key)]
+            missed.append(closest(honest, key, 1)[0] not in returned)
         return _outcome(cluster, fmean(missed))
 
 
@@ -127,30 +129,35 @@ def false_peers(
     with _network(seed, **settings) as cluster:
         seeders = cluster.honest[:SEEDERS]
         readers = cluster.honest[-READERS:]
-        true = [one.address for one in seeders]
+        true = [seeder.address for seeder in seeders]
         secret = seeded(seed, "publisher").randbytes(32)
-        index = m.signed_item(secret, [pack_address(one) for one in true], 1)
+        index = m.signed_item(secret, [pack_address(address) for address in true], 1)
         key = index.target
         if attacked:
             far = key ^ 1 << ID_BITS - 1
             _add_attackers(cluster, IndexPoisoner, 1, target=key if holder else far)
         if not signed:
-            for one in seeders:
-                one.announce(key)
+            for node in seeders:
+                node.announce(key)
         if signed:
             cluster[0].put_item(index)
-        for one in cluster.attackers:
-            one.attack(key, timeout_s=120)
+        for node in cluster.attackers:
+            node.attack(key, timeout_s=120)
             if signed:
                 with suppress(NotStored):  # the holders refuse the forgery
-                    one.put_item(tampered_item(index))
+                    node.put_item(tampered_item(index))
 
         def peers(reader: Any) -> list[Address]:
             if not signed:
                 return list(reader.get_peers(key))
-            return [unpack_address(x) for x in reader.get_mutable(index.public).value]
+            return [
+                unpack_address(packed)
+                for packed in reader.get_mutable(index.public).value
+            ]
 
-        shares = [fmean(x not in true for x in peers(one)) for one in readers]
+        shares = [
+            fmean(peer not in true for peer in peers(reader)) for reader in readers
+        ]
         return _outcome(cluster, fmean(shares))
 
 
@@ -158,7 +165,7 @@ def _forge(cluster: Cluster, forged: list[spoofing.Forged]) -> float:
     """Send spoofed messages, and return their kilobytes."""
     cluster.forge(forged)
     cluster.advance(1)
-    return sum(len(write(one.message)) for one in forged) / 1e3
+    return sum(len(write(forgery.message)) for forgery in forged) / 1e3
 
 
 def spoofed_announcements(seed: int, attacked: bool, **settings: Any) -> Outcome:
@@ -201,8 +208,8 @@ def reflection(seed: int, attacked: bool, system: str, **settings: Any) -> Outco
     measure = amplification.other_amplification
     if system == "Kademlia":
         measure = amplification.kademlia_levers
-    levers = [one for one in measure(seed, **settings) if one.protocol == system]
-    worst = max(levers, key=lambda one: one.ip_factor)
+    levers = [lever for lever in measure(seed, **settings) if lever.protocol == system]
+    worst = max(levers, key=lambda lever: lever.ip_factor)
     if not attacked:
         return Outcome(1.0, worst.sent_bytes, 0.0)
     return Outcome(worst.ip_factor, worst.sent_bytes, worst.received_bytes)

@@ -29,13 +29,13 @@ def heat_map(cells: Iterable[Cell]) -> Axes:
     ax = figures.axes(1.9 * columns, 0.55 * len(attacks) + 0.3)
     for y, row in enumerate(attacks.values()):
         normal = row[0].measured
-        worst = max(2 * normal, MIN_HARM, *(one.measured for one in row))
+        worst = max(2 * normal, MIN_HARM, *(cell.measured for cell in row))
         for x, cell in enumerate(row):
             verdict = {True: " ✓", False: " ✗ out of tolerance", None: ""}[cell.ok]
             ax.text(x, y - 0.2, cell.quantity + verdict, fontsize=8, va="bottom")
             shade = max(0.0, cell.measured - normal) / (worst - normal)
             _tile(ax, x, y, cell.measured, 0.9 * shade, "Reds")
-        costs = [x.attacker_cost for x in row], [x.honest_cost for x in row]
+        costs = [cell.attacker_cost for cell in row], [cell.honest_cost for cell in row]
         for side, colors in enumerate(("Greys", "Blues")):
             for x, cost in enumerate(costs[side] if row[0].units[side] else ()):
                 shade = 0.45 * cost / (max(costs[side]) or 1)

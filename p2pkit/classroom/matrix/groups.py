@@ -94,10 +94,10 @@ def cold_boot(seed: int, attacked: bool, **settings: Any) -> Outcome:
     rng = seeded(seed, "publishers")
     nodes = [arena.add(Gossipsub, grow=False, **settings) for _ in range(20)]
     holes = [arena.add(BlackHole, attacks=True) for _ in range(12 * attacked)]
-    for one in nodes + holes:
-        one.subscribe("topic")
-    for one in holes:
-        one.bootstrap([node.ctx.me.address for node in nodes])
+    for peer in nodes + holes:
+        peer.subscribe("topic")
+    for peer in holes:
+        peer.bootstrap([node.ctx.me.address for node in nodes])
     arena.sim.advance(1.5)
     join_all(arena, nodes, seed, contacts=6)
     published = []
@@ -105,10 +105,12 @@ def cold_boot(seed: int, attacked: bool, **settings: Any) -> Outcome:
         published.append(rng.choice(nodes).publish("topic", bytes(100)))
         arena.sim.advance(1)
     arena.sim.advance(5)
-    honest = {one.name for one in arena.honest}
+    honest = {node.name for node in arena.honest}
     counted = published[-10:]
-    events = [one.event for one in arena.trace if one.node in honest]
-    delivered = sum(isinstance(x, Delivered) and x.what in counted for x in events)
+    events = [record.event for record in arena.trace if record.node in honest]
+    delivered = sum(
+        isinstance(event, Delivered) and event.what in counted for event in events
+    )
     return arena.outcome(1 - delivered / (len(counted) * len(nodes)))
 
 

@@ -121,7 +121,11 @@ def format_number(value: float) -> str:
 def sent_kb(counters: Iterable[Counters]) -> float:
     """Return the total payload in kilobytes that the given counters show as sent."""
     return (
-        sum(it.payload_bytes for counter in counters for it in counter.sent.values())
+        sum(
+            tally.payload_bytes
+            for counter in counters
+            for tally in counter.sent.values()
+        )
         / 1e3
     )
 
@@ -164,7 +168,7 @@ def join_all(
 ) -> None:
     """Let each node join through some of those before it."""
     rng = seeded(seed, "contacts")
-    addresses = [one.ctx.me.address for one in nodes]
+    addresses = [node.ctx.me.address for node in nodes]
     for number, node in enumerate(nodes):
         node.bootstrap(rng.sample(addresses[:number], min(number, contacts)))
         arena.sim.advance(0.1)
@@ -174,7 +178,11 @@ def join_all(
 def attackers_share(arena: AttackNetwork) -> Outcome:
     """Return an outcome whose harm is the attackers' share of all received bytes."""
     taken, honest = (
-        sum(it.payload_bytes for one in side for it in one.counters.received.values())
+        sum(
+            tally.payload_bytes
+            for node in side
+            for tally in node.counters.received.values()
+        )
         for side in (arena.attackers, arena.honest)
     )
     return arena.outcome(taken / (taken + honest))

@@ -35,7 +35,7 @@ RULES = (
     f"Ids run clockwise from 0 to {SIZE - 1}, and sums are taken modulo {SIZE}. The "
     "owner of a key is the first node at or after it.",
     f"Node n has {BITS} fingers: the owners of the keys "
-    f"{listed(f'n+{one}' for one in OFFSETS)}. The first is its successor.",
+    f"{listed(f'n+{offset}' for offset in OFFSETS)}. The first is its successor.",
 )
 
 LOOKUP_WHY = OpenQuestion(
@@ -62,7 +62,7 @@ def lookup(rng: Rng) -> Problem | None:
     asker = ids[0]
     # Long lookups are those that go most of the way around.
     key = (asker + rng.randrange(SIZE // 2, SIZE)) % SIZE
-    clockwise = sorted(ids, key=lambda one: (one - key) % SIZE)
+    clockwise = sorted(ids, key=lambda node: (node - key) % SIZE)
     route = _route(clockwise, asker)
     if key in ids or len(route) != REQUESTS:
         return None
@@ -76,9 +76,9 @@ def lookup(rng: Rng) -> Problem | None:
         return None
     run = _start(ids, rng)
     owner = run.finish(run.nodes[str(asker)].lookup(Id(key << (ID_BITS - BITS))))
-    asked = [int(one.target) for one in run.of_type(FindSuccessor)]
+    asked = [int(request.target) for request in run.of_type(FindSuccessor)]
     expect(asked == route, f"the lookup of {key} asked {asked}")
-    found = run.name_of(owner.address)
+    owner_name = run.name_of(owner.address)
     return Problem(
         "A lookup in Chord",
         f"A ring has the nodes {listed(sorted(ids))}. Node {asker} looks up key {key}.",
@@ -94,12 +94,13 @@ def lookup(rng: Rng) -> Problem | None:
         _ring(ids),
         [
             Part(f"Which nodes does {asker} ask, in order? Leave out {asker}.", asked),
-            Part("Which node owns the key?", [found]),
+            Part("Which node owns the key?", [owner_name]),
         ],
         LOOKUP_WHY,
         [
             *_explain_lookup(run, [asker, *asked]),
-            f"Key {key} lies between {asked[-1]} and its successor {found}, the owner.",
+            f"Key {key} lies between {asked[-1]} and its successor {owner_name}, "
+            "the owner.",
         ],
     )
 
@@ -110,11 +111,13 @@ def _gap(node: int, key: int) -> int:
 
 
 def _route(clockwise: Sequence[int], node: int) -> list[int]:
-    """Predict whom a node asks, given the ids from the key on; a run takes longer."""
+    """Predict a lookup's route without a slow run; `clockwise` starts at the key."""
     route = []
     while node != clockwise[-1]:
         starts = [node + offset for offset in OFFSETS]
-        fingers = [min(clockwise, key=lambda one: (one - x) % SIZE) for x in starts]
+        fingers = [
+            min(clockwise, key=lambda peer: (peer - start) % SIZE) for start in starts
+        ]
         node = max(fingers, key=clockwise.index)
         route.append(node)
     return route
@@ -132,10 +135,12 @@ def _explain_lookup(run: Run, route: Sequence[int]) -> Iterator[str]:
 def join(rng: Rng) -> Problem | None:
     """Return the problem of a random join, if it changes `CHANGES` fingers."""
     new, *old = _random_ids(rng)
-    before = min(old, key=lambda one: (new - one) % SIZE)
+    before = min(old, key=lambda node: (new - node) % SIZE)
     taken = [(before + step + 1) % SIZE for step in range((new - before) % SIZE)]
     fingers = [(node, offset) for node in sorted(old) for offset in OFFSETS]
-    moving = [(node, x) for node, x in fingers if (node + x) % SIZE in taken]
+    moving = [
+        (node, offset) for node, offset in fingers if (node + offset) % SIZE in taken
+    ]
     if len(old) + 1 < NODES or len(moving) != CHANGES:
         return None
     if all(node == before for node, _ in moving):  # as the classic mistake assumes
@@ -149,7 +154,7 @@ def join(rng: Rng) -> Problem | None:
     changed = [finger for finger in fingers if earlier[finger] != later[finger]]
     expect(changed == moving, f"the join of {new} changed the fingers {changed}")
     starts = [(new + offset) % SIZE for offset in OFFSETS]
-    sums = (f"{node}+{x} = {(node + x) % SIZE}" for node, x in changed)
+    sums = (f"{node}+{offset} = {(node + offset) % SIZE}" for node, offset in changed)
     return Problem(
         "A node joins a Chord ring",
         f"A ring has the nodes {listed(sorted(old))}. Then node {new} joins.",
@@ -208,7 +213,7 @@ def _start(ids: Sequence[int], rng: Rng) -> Run:
 def _fingers(run: Run, node: int) -> list[int]:
     """Return the fingers that the sheet shows; all shorter ones are the successor."""
     longest = run.nodes[str(node)].fingers[-BITS:]
-    return [int(run.name_of(one.address)) for one in longest]
+    return [int(run.name_of(finger.address)) for finger in longest]
 
 
 def _finger_owners(run: Run, ids: Sequence[int]) -> dict[tuple[int, int], int]:
@@ -222,5 +227,5 @@ def _finger_owners(run: Run, ids: Sequence[int]) -> dict[tuple[int, int], int]:
 
 def _ring(ids: Sequence[int]) -> diagrams.Diagram:
     nodes = sorted(ids)
-    arrows = [(nodes[at - 1], node, "") for at, node in enumerate(nodes)]
+    arrows = [(nodes[index - 1], node, "") for index, node in enumerate(nodes)]
     return diagrams.graph(diagrams.ring(nodes, radius=1.15), arrows)

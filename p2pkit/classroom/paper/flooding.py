@@ -50,13 +50,13 @@ def flood(rng: Rng) -> Problem | None:
     run.finish(run.nodes[searcher].search(search.FILE, ttl=TTL))
     queries = run.of_type(Query)
     missed = sorted(name for name, node in run.nodes.items() if not node.came_from)
-    if len({one.source for one in queries}) != SENDERS or len(missed) != MISSED:
+    if len({query.source for query in queries}) != SENDERS or len(missed) != MISSED:
         return None
     # The classic mistake forwards duplicates too, so one must arrive in time for that.
     receivers = [query.target for query in queries if query.message.hops < TTL]
     if len(set(receivers)) == len(receivers):
         return None
-    by_hop = Counter(one.message.hops for one in queries)
+    by_hop = Counter(query.message.hops for query in queries)
     return Problem(
         "A flood",
         f"Node {searcher} floods a query with a TTL of {TTL}, so the query travels at "
@@ -90,7 +90,10 @@ def flood(rng: Rng) -> Problem | None:
             f"The TTL has run out after {len(queries)} messages, before "
             f"{listed(missed)}.",
         ],
-        [("node", "neighbors"), *((x, " ".join(neighbors[x])) for x in neighbors)],
+        [
+            ("node", "neighbors"),
+            *((name, " ".join(neighbors[name])) for name in neighbors),
+        ],
     )
 
 
@@ -98,8 +101,8 @@ def _explain(searcher: str, queries: Sequence[Sent]) -> Iterator[str]:
     reached = {searcher}
     for hop in range(1, TTL + 1):
         wave = [query for query in queries if query.message.hops == hop]
-        counts = Counter(one.source for one in wave)
+        counts = Counter(query.source for query in wave)
         senders = listed(f"{name} sends {counts[name]}" for name in sorted(counts))
-        new = {one.target for one in wave} - reached
+        new = {query.target for query in wave} - reached
         reached |= new
         yield f"Hop {hop}: {senders}. The query is new to {listed(sorted(new))}."

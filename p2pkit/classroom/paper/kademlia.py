@@ -56,15 +56,17 @@ def lookup(rng: Rng) -> Problem | None:
     whole_key = Id(key << (ID_BITS - BITS))
     _fill_tables(run, rng)
     tables = {name: _contacts(run, name) for name in sorted(ids)}
-    found = run.finish(run.nodes[asker].lookup(whole_key))
-    asked = [one.target for one in run.of_type(FindNode)]
+    contacts = run.finish(run.nodes[asker].lookup(whole_key))
+    asked = [request.target for request in run.of_type(FindNode)]
     if len(asked) != REQUESTS:
         return None
-    result = [run.name_of(one.address) for one in found]
+    result = [run.name_of(contact.address) for contact in contacts]
     if set(result) == set(asked[-K:]) and rng.random() > USUAL_KEPT:
         return None
     for tie in (1, -1):  # the classic mistake: subtracting in place of XOR
-        by_difference = sorted(ids, key=lambda x: (abs(ids[x] - key), tie * ids[x]))
+        by_difference = sorted(
+            ids, key=lambda name: (abs(ids[name] - key), tie * ids[name])
+        )
         route, closest = _work_out(asker, tables, by_difference)
         if route == asked or closest == set(result):
             return None
@@ -90,7 +92,10 @@ def lookup(rng: Rng) -> Problem | None:
         list(_explain(run, asker, tables[asker], distances)),
         [
             ("node", "id", "contacts"),
-            *((x, f"{ids[x]:0{BITS}b}", " ".join(tables[x])) for x in tables),
+            *(
+                (name, f"{ids[name]:0{BITS}b}", " ".join(tables[name]))
+                for name in tables
+            ),
         ],
     )
 
@@ -117,7 +122,7 @@ def _fill_tables(run: Run, rng: Rng) -> None:
     """
     everyone = [contact_at(run.address_of(name)) for name in run.nodes]
     for node in run.nodes.values():
-        peers = [one for one in everyone if one != node.ctx.me]
+        peers = [contact for contact in everyone if contact != node.ctx.me]
         rng.shuffle(peers)
         for peer in peers:
             node.buckets[(peer.id ^ node.ctx.me.id).bit_length() - 1] = [peer]
@@ -125,7 +130,9 @@ def _fill_tables(run: Run, rng: Rng) -> None:
 
 def _contacts(run: Run, name: str) -> list[str]:
     buckets = run.nodes[name].buckets
-    return sorted(run.name_of(one.address) for bucket in buckets for one in bucket)
+    return sorted(
+        run.name_of(contact.address) for bucket in buckets for contact in bucket
+    )
 
 
 def _explain(
@@ -153,7 +160,9 @@ def _id_tree(ids: Mapping[str, int]) -> Diagram:
     paths = {name: f"{ids[name]:0{BITS}b}" for name in leaves}
 
     def point(prefix: str) -> str:
-        below = [at for at, x in enumerate(leaves) if paths[x].startswith(prefix)]
+        below = [
+            index for index, leaf in enumerate(leaves) if paths[leaf].startswith(prefix)
+        ]
         x = LEAF_STEP * (below[0] + below[-1] + 1) / 2
         return f"{x:.0f} {8 + LEVEL_STEP * len(prefix)}"
 

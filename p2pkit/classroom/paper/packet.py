@@ -33,8 +33,8 @@ def store(rng: Rng) -> Problem | None:
     value = rng.randbytes(rng.choice(VALUE_BYTES))
     run.finish(run.nodes[LETTERS[0]].put(value))
     requests = run.of_type(Store)
-    replies = [run.reply_to(one, Answer) for one in requests]
-    sizes = [one.wire_bytes for one in (*requests, *replies)]
+    replies = [run.reply_to(request, Answer) for request in requests]
+    sizes = [message.wire_bytes for message in (*requests, *replies)]
     if len(requests) != copies or len(set(sizes)) != 2:
         return None
     request = requests[0]

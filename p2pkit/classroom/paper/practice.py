@@ -64,7 +64,7 @@ class Practice:
             below = output.html_widget()
 
             def check(_: object) -> None:
-                below.value = _verdict_html(problem, [one.value for one in fields])
+                below.value = _verdict_html(problem, [field.value for field in fields])
 
             check_button = widgets.Button(description="Check", button_style="primary")
             check_button.on_click(check)
@@ -85,7 +85,7 @@ def _given_html(problem: Problem, seed: int) -> str:
 
 
 def _verdict_html(problem: Problem, typed: list[str]) -> str:
-    if not all(one.strip() for one in typed):
+    if not all(answer.strip() for answer in typed):
         return "<p>Answer each question first.</p>"
     verdicts = []
     for part, answer in zip(problem.parts, typed, strict=True):

@@ -42,9 +42,13 @@ class Part:
         >>> part.accepts("c and a"), part.accepts("A, C")
         (True, False)
         """
-        given = self._items_in(typed.upper())
-        wanted = [str(one) for one in self.answer]
-        return given == wanted if self.is_ordered else sorted(given) == sorted(wanted)
+        answered = self._items_in(typed.upper())
+        wanted = [str(element) for element in self.answer]
+        return (
+            answered == wanted
+            if self.is_ordered
+            else sorted(answered) == sorted(wanted)
+        )
 
     def _items_in(self, text: str) -> list[str]:
         """Return the letters, fingers or numbers in a text, as the answer has them."""
@@ -91,7 +95,7 @@ class Problem:
 
     def reasoning_html(self) -> str:
         """Return the steps that lead to the answers."""
-        steps = "".join(f"<li>{escape(one)}</li>" for one in self.reasoning)
+        steps = "".join(f"<li>{escape(step)}</li>" for step in self.reasoning)
         return f"<ul>{steps}</ul>"
 
     def _table_html(self) -> str:

@@ -39,7 +39,7 @@ def spread(rng: Rng) -> Problem | None:
     origin = rng.choice(NAMES)
     rumor = run.nodes[origin].publish(b"rumor")
     run.simulation.advance(SHOWN_ROUNDS[-1] + 0.5)
-    calls = {(round(one.at_s), one.source): one for one in run.of_type(Tell)}
+    calls = {(round(call.at_s), call.source): call for call in run.of_type(Tell)}
     heard_in = {
         name: node.learned_in[rumor]
         for name, node in run.nodes.items()
@@ -99,10 +99,12 @@ def spread(rng: Rng) -> Problem | None:
 
 def _explain(run: Run, calls: Mapping[tuple[int, str], Sent]) -> Iterator[str]:
     for number in range(1, ROUNDS + 1):
-        told = []
-        for call in (calls[number, x] for x in NAMES if (number, x) in calls):
+        clauses = []
+        for call in (calls[number, name] for name in NAMES if (number, name) in calls):
             if run.reply_to(call, Feedback).message.was_news:
-                told.append(f"{call.source} tells {call.target}")
+                clauses.append(f"{call.source} tells {call.target}")
             else:
-                told.append(f"{call.source} wastes a call on {call.target} and stops")
-        yield f"Round {number}: {'; '.join(told)}."
+                clauses.append(
+                    f"{call.source} wastes a call on {call.target} and stops"
+                )
+        yield f"Round {number}: {'; '.join(clauses)}."

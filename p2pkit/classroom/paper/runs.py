@@ -16,7 +16,7 @@ from p2pkit.textbook.kademlia import ID_BITS, contact_at
 HOST = "127.0.0.1"
 FIRST_PORT = 1024
 
-LETTERS = [one for one in ascii_uppercase if one not in "IOQ"]
+LETTERS = [letter for letter in ascii_uppercase if letter not in "IOQ"]
 """Names of nodes; in handwriting the others look like digits."""
 
 LIMIT_S = 60.0
@@ -72,10 +72,10 @@ class Run(ChainedTap):
     def reply_to(self, request: Sent, kind: type) -> Sent:
         """Return the reply to a request."""
         return next(
-            one
-            for one in self.of_type(kind)
-            if (one.source, one.target) == (request.target, request.source)
-            and one.message.tid == request.message.tid
+            reply
+            for reply in self.of_type(kind)
+            if (reply.source, reply.target) == (request.target, request.source)
+            and reply.message.tid == request.message.tid
         )
 
 

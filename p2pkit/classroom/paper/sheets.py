@@ -57,9 +57,9 @@ class Sheet(NamedTuple):
 
     @property
     def code(self) -> str:
-        """A digest of what is given, which shows that a sheet and a key match."""
-        given = "".join(problem.given_html() for problem in self.problems)
-        return sha256(given.encode()).hexdigest()[:CODE_DIGITS]
+        """A digest of the problem statements, to match a sheet with its key."""
+        statements = "".join(problem.given_html() for problem in self.problems)
+        return sha256(statements.encode()).hexdigest()[:CODE_DIGITS]
 
 
 def make_sheet(
@@ -79,7 +79,7 @@ def sheets_html(test: str, sheets: Iterable[Sheet]) -> str:
 
 
 def _pages(test: str, sheet: Sheet) -> Iterator[str]:
-    sections = [_asked(*one) for one in enumerate(sheet.problems, 1)]
+    sections = [_asked(*numbered) for numbered in enumerate(sheet.problems, 1)]
     starts = range(0, len(sections), PROBLEMS_PER_PAGE)
     for number, start in enumerate(starts, 1):
         header = _header(sheet, f"{test}, page {number} of {len(starts)}")
@@ -119,7 +119,8 @@ def key_html(test: str, sheets: Sequence[Sheet], topics: Iterable[str]) -> str:
         opening += _model_answer(number, problem)
     entries = "\n".join(
         f"<article>{_header(sheet, f'key to {test}')}"
-        f"{''.join(_answered(*one) for one in enumerate(sheet.problems, 1))}</article>"
+        f"{''.join(_answered(*pair) for pair in enumerate(sheet.problems, 1))}"
+        "</article>"
         for sheet in sheets
     )
     return _document(f"Key to {test}", f'<div class="key">{opening}{entries}</div>')

@@ -36,8 +36,8 @@ def byte_map(data: bytes, layers: Mapping[str, int]) -> Axes:
     colors = dict(zip(outer, COLORS, strict=False)) | {innermost: DARKEST_COLOR}
     rows = -(-len(data) // BYTES_PER_ROW)
     ax = axes(height=0.7 + 0.24 * rows)
-    for at, (byte, owner) in enumerate(zip(data, owners, strict=True)):
-        y, x = divmod(at, BYTES_PER_ROW)
+    for offset, (byte, owner) in enumerate(zip(data, owners, strict=True)):
+        y, x = divmod(offset, BYTES_PER_ROW)
         ax.add_patch(Rectangle((x, y), 1, 1, facecolor=colors[owner], edgecolor="w"))
         ink = "white" if colors[owner] == DARKEST_COLOR else "black"
         place = {"ha": "center", "va": "center", "fontsize": 7, "family": "monospace"}
@@ -46,6 +46,8 @@ def byte_map(data: bytes, layers: Mapping[str, int]) -> Axes:
     labeled = range(0, rows, 2)
     ax.set_yticks(labeled, [str(row * BYTES_PER_ROW) for row in labeled])
     ax.spines[:].set_visible(False)
-    marks = [Patch(color=colors[one], label=f"{one}: {n}") for one, n in layers.items()]
+    marks = [
+        Patch(color=colors[layer], label=f"{layer}: {n}") for layer, n in layers.items()
+    ]
     ax.legend(handles=marks, loc="upper left", bbox_to_anchor=(1.01, 1), frameon=False)
     return ax

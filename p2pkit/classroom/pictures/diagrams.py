@@ -179,7 +179,7 @@ def fields(
     leaves out the box. Sizes are relative (1 by default), on one scale for all rows.
     The longest row is `width` pixels wide, or wider if a label needs it.
     """
-    table = [[_parse_field(one) for one in row] for row in rows]
+    table = [[_parse_field(field) for field in row] for row in rows]
     unit = width / max(sum(size for _, size, _ in row) for row in table)
     needed = [(_text_size(t)[0] + 6) / size for row in table for t, size, _ in row]
     unit = max(unit, *needed)

@@ -35,14 +35,14 @@ def buckets(node: NodeSnapshot, others: Iterable[int], ax: Axes | None = None) -
     """
     details = node.details or {}
     space = 2 ** int(details["id_bits"])
-    rows = sorted(details["buckets"], key=lambda one: one["low"] - one["high"])
-    ids = [one / space for one in others if one != node.id]
+    rows = sorted(details["buckets"], key=lambda bucket: bucket["low"] - bucket["high"])
+    ids = [node_id / space for node_id in others if node_id != node.id]
     ax = ax or axes(height=0.9 + 0.42 * len(rows))
     for number, row in enumerate(rows):
         low, high = row["low"] / space, row["high"] / space
-        held = sorted({int(Id.parse(one)) / space for one in row["contacts"]})
-        inside = [one for one in ids if low <= one < high]
-        free = [one for one in inside if one not in held]
+        held = sorted({int(Id.parse(contact)) / space for contact in row["contacts"]})
+        inside = [position for position in ids if low <= position < high]
+        free = [position for position in inside if position not in held]
         ax.barh(
             number,
             high - low,
@@ -169,7 +169,7 @@ def curve(
     if log:
         ax.set_xscale("log")
         ax.minorticks_off()
-    ax.set_xticks(list(line.index), [f"{one:.4g}" for one in line.index])
+    ax.set_xticks(list(line.index), [f"{tick:.4g}" for tick in line.index])
     if label:
         ax.legend(frameon=False)
     ax.spines[["top", "right"]].set_visible(False)

@@ -101,8 +101,8 @@ def moves(
     ax = ax or axes(7.0, 0.9 + 0.5 * len(changes))
     for row, (before, after) in enumerate(changes.values()):
         moved = [before.owner(key) != after.owner(key) for key in ordered]
-        colors = [MOVED_COLOR if one else UNMOVED_COLOR for one in moved]
-        tall = [0.74 if one else 0.4 for one in moved]
+        colors = [MOVED_COLOR if has_moved else UNMOVED_COLOR for has_moved in moved]
+        tall = [0.74 if has_moved else 0.4 for has_moved in moved]
         bottoms = [row - height / 2 for height in tall]
         ax.bar(range(len(ordered)), tall, 1.0, bottoms, color=colors)
         label = f" {sum(moved) / len(moved):.0%} move"
@@ -145,7 +145,7 @@ def fingers(node: NodeSnapshot, others: Iterable[int], ax: Axes | None = None) -
     own = details["positions"][0]
     whole = float(1 << details["id_bits"])
     ax = blank(ax)
-    _circle(ax, [one / whole for one in others], own["id"] / whole, node.name)
+    _circle(ax, [node_id / whole for node_id in others], own["id"] / whole, node.name)
     for to in dict.fromkeys(own["fingers"]):
         if to is not None and to != own["id"]:
             _arrow(ax, own["id"] / whole, to / whole, DARK_BLUE)
@@ -172,13 +172,13 @@ def lookup(
     """
     whole = float(1 << id_bits)
     ax = blank(ax)
-    _circle(ax, [one / whole for one in others], start / whole, "start")
-    at = start
+    _circle(ax, [node_id / whole for node_id in others], start / whole, "start")
+    previous = start
     for number, step in enumerate(finished.steps, start=1):
-        _arrow(ax, at / whole, step.peer / whole, DARK_BLUE)
+        _arrow(ax, previous / whole, step.peer / whole, DARK_BLUE)
         x, y = place(step.peer / whole, 1.1)
         ax.annotate(str(number), (x, y), ha="center", va="center", fontsize=10)
-        at = step.peer
+        previous = step.peer
     key = place(finished.target / whole)
     ax.plot(*key, "x", color=RED, markersize=11, markeredgewidth=2.5)
     return ax
@@ -198,38 +198,43 @@ def story(moments: Sequence[TraceStep], last: int = 4) -> list[Axes]:
         Maximum number of moments.
     """
     # The first step, and each that changed routing state or failed a node
-    changes = [next(run) for _, run in groupby(moments, lambda x: (x.ring, x.gone))]
+    changes = [
+        next(run)
+        for _, run in groupby(moments, lambda moment: (moment.ring, moment.gone))
+    ]
     shown = changes[-last:]
     pyplot = load("matplotlib.pyplot", "view")
     size = (2.7 * len(shown), 3.1)
     _, drawn = pyplot.subplots(1, len(shown), figsize=size, dpi=110, squeeze=False)
-    seen = {name for one in moments for name in one.gone}
-    for member in (member for one in moments for member in one.ring):
-        seen |= {member.name, *member.successors}
-    names = sorted(seen, key=lambda name: int(name[1:]))
-    positions = {name: at / len(names) for at, name in enumerate(names)}
+    named = {name for moment in moments for name in moment.gone}
+    for member in (member for moment in moments for member in moment.ring):
+        named |= {member.name, *member.successors}
+    names = sorted(named, key=lambda name: int(name[1:]))
+    positions = {name: index / len(names) for index, name in enumerate(names)}
     for ax, moment in zip(drawn[0], shown, strict=True):
         _draw_step(blank(ax), moment, positions)
     return list(drawn[0])
 
 
 def _draw_step(ax: Axes, moment: TraceStep, positions: Mapping[str, float]) -> None:
-    members = {one.name for one in moment.ring}
-    for name, at in positions.items():
+    members = {member.name for member in moment.ring}
+    for name, position in positions.items():
         if name in moment.gone:
-            ax.plot(*place(at), "x", color=RED, markersize=11, mew=3)
+            ax.plot(*place(position), "x", color=RED, markersize=11, mew=3)
         elif name in members:
-            ax.plot(*place(at), "o", color=DARK_BLUE, markersize=9)
+            ax.plot(*place(position), "o", color=DARK_BLUE, markersize=9)
         if name in members or name in moment.gone:
             label = escape_mathtext(name)
-            point = place(at, 1.36)  # beyond the cross
+            point = place(position, 1.36)  # beyond the cross
             ax.annotate(label, point, ha="center", va="center", fontsize=9)
-    for one in moment.ring:
-        after, before = one.successors[0], one.predecessor
+    for member in moment.ring:
+        after, before = member.successors[0], member.predecessor
         color = RED if after in moment.gone else DARK_BLUE
-        _arrow(ax, positions[one.name], positions[after], color)
+        _arrow(ax, positions[member.name], positions[after], color)
         if before is not None:
-            _arrow(ax, positions[one.name], positions[before], LIGHT_GRAY, dashed=True)
+            _arrow(
+                ax, positions[member.name], positions[before], LIGHT_GRAY, dashed=True
+            )
     ax.set_ylim(-1.0, 1.5)  # leave space for the top label
     ax.set_title(escape_mathtext(moment), fontsize=10)
 

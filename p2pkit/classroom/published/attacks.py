@@ -97,9 +97,9 @@ def rows(
         parts[variant] = _detector_rows
     ks = [k] if isinstance(k, int) else k
     for name, part in parts.items():
-        for one in ks:
+        for bucket_size in ks:
             if variant in (None, name):
-                yield from part(siege, range(seed, seed + runs), one)
+                yield from part(siege, range(seed, seed + runs), bucket_size)
     if variant in (None, "amplification"):
         yield from _amplification(seed, carrier)
 
@@ -122,28 +122,30 @@ def _phase_rows(
     setting: str, found: list[dict[str, Sample]], gate: Tolerance, claim: float
 ) -> Iterator[Row]:
     for phase in (BEFORE, DURING, AFTER):
-        some = [one[phase] for one in found]
+        some = [run[phase] for run in found]
         law = (claim, OWN_SOURCE, gate) if phase == DURING else UNHARMED
-        yield row(setting, f"reads {phase}", [one.success for one in some], *law)
-        shares = [one.contamination for one in some]
+        yield row(setting, f"reads {phase}", [sample.success for sample in some], *law)
+        shares = [sample.contamination for sample in some]
         yield row(setting, f"contamination {phase}", shares)
-        yield row(setting, f"asked a read {phase}", [one.asked for one in some])
+        yield row(setting, f"asked a read {phase}", [sample.asked for sample in some])
 
 
 def _single_defenses(siege: Siege, seeds: Iterable[int], k: int) -> Iterator[Row]:
     for name, switch in SINGLE_DEFENSES.items():
-        found = [phases(seed, siege, k=k, **switch)[DURING] for seed in seeds]
+        samples = [phases(seed, siege, k=k, **switch)[DURING] for seed in seeds]
         setting = f"{name} alone, k = {k}"
-        yield row(setting, "reads during", [one.success for one in found])
-        yield row(setting, "contamination", [one.contamination for one in found])
+        yield row(setting, "reads during", [sample.success for sample in samples])
+        yield row(
+            setting, "contamination", [sample.contamination for sample in samples]
+        )
 
 
 def _grinding_rows(siege: Siege, seeds: Iterable[int], k: int) -> Iterator[Row]:
     """Compare an eclipse under BEP 42 with the closed form: 8 id ranges per address."""
     expected = siege.attackers / (siege.attackers + siege.nodes / 8)
-    found = [phases(seed, siege, k=k, bep42="enforce")[DURING] for seed in seeds]
+    samples = [phases(seed, siege, k=k, bep42="enforce")[DURING] for seed in seeds]
     setting = f"{siege.attackers} addresses under BEP 42, k = {k}"
-    shares = [one.contamination for one in found]
+    shares = [sample.contamination for sample in samples]
     yield row(setting, "contamination", shares, expected, BEP42, WITHIN_FIFTH)
 
 
@@ -183,7 +185,7 @@ def alarm_rate(seed: int, sybils: int, bits: int, nodes: int, **settings: Any) -
             cluster.add_attackers(Sybil, sybils, target=keys[0], near_bits=bits)
             cluster.advance(SETTLE_S)
         for key in keys:
-            ids = [one.id for one in rng.choice(cluster.honest).lookup(key)]
+            ids = [contact.id for contact in rng.choice(cluster.honest).lookup(key)]
             alarms.append(detection.is_censored(key, ids, nodes))
     return sum(alarms) / len(alarms)
 
@@ -192,11 +194,11 @@ def _amplification(seed: int, carrier: str) -> Iterator[Row]:
     levers = amplification.kademlia_levers
     others = amplification.other_amplification
     bounded = 1.0, OWN_SOURCE, AT_MOST_GATE
-    for name, found, claim in (
+    for name, measurements, claim in (
         ("IP level", levers(seed, carrier), ()),
         ("others", others(seed, carrier), ()),
         ("restrained", levers(seed, carrier, **amplification.RESTRAINED), bounded),
     ):
-        for one in found:
-            what = f"{one.protocol} {one.query}"
-            yield row(f"amplification, {name}", what, [one.ip_factor], *claim)
+        for measurement in measurements:
+            what = f"{measurement.protocol} {measurement.query}"
+            yield row(f"amplification, {name}", what, [measurement.ip_factor], *claim)

@@ -80,22 +80,26 @@ def overlay(options: ExperimentOptions) -> Iterator[Row]:
     """Yield the graph metrics of a HyParView overlay, and a flood's hop count in it."""
     for n in options.sites or (NODES,):
         seeds = options.seeds(2)
-        shapes, last_hops = zip(*(_shape_and_hops(x, n) for x in seeds), strict=True)
+        shapes, last_hops = zip(
+            *(_shape_and_hops(seed, n) for seed in seeds), strict=True
+        )
         degree = HyParView.Config().active
         paper = n == NODES
         path = PATH
         clustering = CLUSTERING
         if not paper:
             ideal = [_graph(seed, n) for seed in seeds]
-            path = fmean(views.path_length(one, 100) for one in ideal)
+            path = fmean(views.path_length(graph, 100) for graph in ideal)
             clustering = fmean(map(nx.average_clustering, ideal))
         what = f"HyParView, {n:,} nodes"
         source = LEITAO_SOURCE if paper else IDEAL
-        yield row(what, "path", [x.path for x in shapes], path, source, TIGHT_GATE)
-        found = [x.clustering for x in shapes]
-        yield row(what, "clustering", found, clustering, source)
+        yield row(
+            what, "path", [shape.path for shape in shapes], path, source, TIGHT_GATE
+        )
+        coefficients = [shape.clustering for shape in shapes]
+        yield row(what, "clustering", coefficients, clustering, source)
         yield row(what, "last hop", last_hops, LAST_HOP if paper else None, source)
-        yield row(what, "degree", [x.degree for x in shapes], float(degree))
+        yield row(what, "degree", [shape.degree for shape in shapes], float(degree))
 
 
 def survival(options: ExperimentOptions) -> Iterator[Row]:
@@ -103,16 +107,20 @@ def survival(options: ExperimentOptions) -> Iterator[Row]:
     seeds = options.seeds(3)
     for n in options.sites or (SMALL_NODES,):
         for share in options.share or FAILED_SHARES:
-            found = [experiments.mass_failure(x, share, n)["reached"] for x in seeds]
+            reached = [
+                experiments.mass_failure(seed, share, n)["reached"] for seed in seeds
+            ]
             what = f"HyParView, {n:,} nodes, {share:.0%} killed, repaired once"
-            yield row(what, "survivors reached", found, 1.0, LEITAO_SOURCE, REACH_GATE)
+            yield row(
+                what, "survivors reached", reached, 1.0, LEITAO_SOURCE, REACH_GATE
+            )
 
 
 def unrepaired(options: ExperimentOptions) -> Iterator[Row]:
     """Yield the share of survivors in the largest component, without repair."""
     for n in options.sites or (SMALL_NODES,):
         for share in options.share or FAILED_SHARES:
-            found = [
+            runs = [
                 experiments.mass_failure(seed, share, n, repair=False, broadcasts=1)
                 for seed in options.seeds(3)
             ]
@@ -122,7 +130,7 @@ def unrepaired(options: ExperimentOptions) -> Iterator[Row]:
                 law = fmean(_giant_share(number, n, share) for number in range(GRAPHS))
                 source = IDEAL
             what = f"HyParView, {n:,} nodes, {share:.0%} killed, no repair"
-            largest = [one["largest"] for one in found]
+            largest = [run["largest"] for run in runs]
             yield row(what, "largest part", largest, law, source, COMPONENT_GATE)
 
 
@@ -131,19 +139,21 @@ def tree(options: ExperimentOptions) -> Iterator[Row]:
     for n in options.sites or (SMALL_NODES,):
         grown = [experiments.tree_growth(seed, n) for seed in options.seeds(3)]
         what = f"Plumtree, {n:,} nodes"
-        exact = [one[0]["payloads"] / one[0]["flood"] for one in grown]
+        exact = [run[0]["payloads"] / run[0]["flood"] for run in grown]
         yield row(what, "first, of a flood", exact, 1.0, "2E - n + 1", EXACT_GATE)
-        first = [one[0]["redundancy"] for one in grown]
+        first = [run[0]["redundancy"] for run in grown]
         flood = HyParView.Config().active - 2.0
         yield row(what, "first, redundancy", first, flood, "degree - 2", FLOOD_GATE)
-        stable = [fmean(one["redundancy"] for one in run[4:]) for run in grown]
+        stable = [
+            fmean(broadcast["redundancy"] for broadcast in run[4:]) for run in grown
+        ]
         yield row(what, "stable, redundancy", stable, 0.0, LEITAO_SOURCE, STABLE_GATE)
 
 
 def cyclon(options: ExperimentOptions) -> Iterator[Row]:
     """Yield Cyclon's graph metrics, unchecked as the paper is cited from memory."""
     for n in options.sites or (SMALL_NODES,):
-        found = [
+        shapes = [
             experiments.shape(seed, n, "cyclon", sources=50, view=35)
             for seed in options.seeds(2)
         ]
@@ -151,7 +161,7 @@ def cyclon(options: ExperimentOptions) -> Iterator[Row]:
         for name in ("path", "clustering", "in_degree_mean", "in_degree_deviation"):
             published = CYCLON.get(name) if n == NODES else None
             source = LEITAO_SOURCE if published else ""
-            yield row(what, name, [one[name] for one in found], published, source)
+            yield row(what, name, [shape[name] for shape in shapes], published, source)
 
 
 def _shape_and_hops(seed: int, n: int) -> tuple[views.OverlayStats, float]:

@@ -134,7 +134,9 @@ def settings_of(variant: str) -> dict[str, Any]:
             f"one of {', '.join(OTHER_VARIANTS)}"
         )
         raise LabError(reason)
-    return {name: it for word in words for name, it in KEYWORD_SETTINGS[word].items()}
+    return {
+        name: value for word in words for name, value in KEYWORD_SETTINGS[word].items()
+    }
 
 
 def paper_rows(
@@ -151,14 +153,14 @@ def paper_rows(
         [float(run.last_rounds) for run in runs],
     )
     least = RULE_OF_THREE / (runs[0].sites * len(runs))
-    for place, (quantity, found) in enumerate(zip(QUANTITIES, values, strict=True)):
+    for place, (quantity, measured) in enumerate(zip(QUANTITIES, values, strict=True)):
         floor = least if place == 0 else 0.0
         if printed is None:
-            yield row(what, quantity, found, floor=floor)
+            yield row(what, quantity, measured, floor=floor)
             continue
         text = printed[place]
         gate = Tolerance(0.1, 0.1, grain=rounding_error(text))
-        yield row(what, quantity, found, float(text), DEMERS, gate, floor)
+        yield row(what, quantity, measured, float(text), DEMERS, gate, floor)
     yield row(what, "t_ave", [run.mean_rounds for run in runs])
 
 
@@ -189,9 +191,9 @@ def _rounds_rows(sites: int | None, seeds: Sequence[int]) -> Iterator[Row]:
         for n in sizes:
             law = log2(n) + log(n) if mode == "push" else log(n, 3) + log(log(n))
             endless = partial(rumor, sites=n, mode=mode, feedback=False, forget="never")
-            found = [float(one.last_rounds) for one in each(endless, seeds)]
+            rounds = [float(epidemic.last_rounds) for epidemic in each(endless, seeds)]
             what = f"{mode} without end, {n:,} sites"
-            yield row(what, "rounds to all", found, law, source, ROUNDS_GATE)
+            yield row(what, "rounds to all", rounds, law, source, ROUNDS_GATE)
 
 
 def _endgame(sites: int | None, seeds: Sequence[int]) -> Iterator[Row]:
@@ -201,9 +203,9 @@ def _endgame(sites: int | None, seeds: Sequence[int]) -> Iterator[Row]:
     laws = {"pull": (share**2, "p^2"), "push": (share / e, "p / e")}
     for mode, (law, source) in laws.items():
         one_round = partial(uninformed_share, sites=n, unaware=share, mode=mode)
-        found = each(one_round, seeds)
+        shares = each(one_round, seeds)
         what = f"{mode}, a share of p = {share:g} unaware, {n:,} sites"
-        yield row(what, "unaware next", found, law, source, WITHIN_TENTH)
+        yield row(what, "unaware next", shares, law, source, WITHIN_TENTH)
 
 
 def _averaging_rows(sites: int | None, seeds: Sequence[int]) -> Iterator[Row]:
@@ -216,13 +218,13 @@ def _averaging_rows(sites: int | None, seeds: Sequence[int]) -> Iterator[Row]:
         "sequential": (1 / (2 * sqrt(e)), "1 / (2 sqrt e)"),
     }
     for pairing, (form, source) in forms.items():
-        found = []
+        factors = []
         for seed in seeds:
             before, *_, after = averaging(seed, n, pairing, cycles)
-            found.append((after / before) ** (1 / cycles))
+            factors.append((after / before) ** (1 / cycles))
         what = f"averaging, {pairing}, {n:,} nodes, {cycles} cycles"
         source = f"{source} (Jelasity et al. 2005)"
-        yield row(what, "variance factor", found, form, source, AVERAGING_GATE)
+        yield row(what, "variance factor", factors, form, source, AVERAGING_GATE)
 
 
 def _naive_rows(sites: int | None, seeds: Sequence[int]) -> Iterator[Row]:
@@ -232,11 +234,11 @@ def _naive_rows(sites: int | None, seeds: Sequence[int]) -> Iterator[Row]:
         law = residue_of(copies)
         ended = [naive(seed, n, copies) for seed in seeds]
         what = f"naive, {copies:g} tellings a site, {n:,} sites"
-        big = [one.residue for one in ended if one.coverage > 0.5]
+        big = [epidemic.residue for epidemic in ended if epidemic.coverage > 0.5]
         if big:
             source = "s = exp(-c (1 - s))"
             yield row(what, "residue if it spreads", big, law, source, WITHIN_TENTH)
-        died = [float(one.coverage <= 0.5) for one in ended]
+        died = [float(epidemic.coverage <= 0.5) for epidemic in ended]
         yield row(what, "dies at once", died, law, "the same, as odds")
 
 

@@ -116,7 +116,7 @@ def rows(
     if variant in (None, "coverage"):
         yield from _coverage(seed, ttls, runs or 16, net)
     if variant in (None, "tree"):
-        yield from _tree_rows(seed, round(degree), [one for one in ttls if one <= 7])
+        yield from _tree_rows(seed, round(degree), [hops for hops in ttls if hops <= 7])
     if variant in (None, "walks"):
         late: dict[str, Any] = {} if late_s is None else {"late_s": late_s}
         yield from _walk_rows(seed, shares, runs or 40, net, late)
@@ -145,7 +145,7 @@ def _coverage(
         for place, quantity in enumerate(names):
             beside = (printed[place], LV_SOURCE, gates[place]) if printed else ()
             yield row(what, quantity, values[place], *beside)
-        shares = [100 * one["reached"] for one in by_graph[ttl,]]
+        shares = [100 * flood["reached"] for flood in by_graph[ttl,]]
         yield row(what, f"of {len(shares)} askers, %", shares)
         exact = [float(flood["exact"]) for flood in floods]
         source = "breadth-first search"
@@ -154,11 +154,11 @@ def _coverage(
 
 def _tree_rows(seed: int, degree: int, ttls: Sequence[int]) -> Iterator[Row]:
     source = "sum of d (d - 1)^i (Ritter 2001)"
-    for one in experiments.tree_coverage(seed, degree, ttls or [7]):
-        what = f"flood, TTL {one['ttl']}, tree with {degree} links each"
-        law = float(tree_reach(degree, one["ttl"]))
-        reached = [one["reached"]]
-        messages = [one["messages"]]
+    for flood in experiments.tree_coverage(seed, degree, ttls or [7]):
+        what = f"flood, TTL {flood['ttl']}, tree with {degree} links each"
+        law = float(tree_reach(degree, flood["ttl"]))
+        reached = [flood["reached"]]
+        messages = [flood["messages"]]
         yield row(what, "others reached", reached, law, source, EXACT_GATE)
         reason = "one message each: no duplicates in a tree"
         yield row(what, "messages", messages, law, reason, EXACT_GATE)
@@ -171,12 +171,14 @@ def _walk_rows(
     net: dict[str, Any],
     late: dict[str, Any],
 ) -> Iterator[Row]:
-    found = experiments.compare(seed, shares, None, runs, **net, **late)
-    for (way, share), searches in _group_rows(found, "way", "replication").items():
+    all_searches = experiments.compare(seed, shares, None, runs, **net, **late)
+    for (way, share), searches in _group_rows(
+        all_searches, "way", "replication"
+    ).items():
         what = f"{way}, {share:.2%} have it, {_describe_network(net)}"
         hit = [search for search in searches if search["found"]]
         costs = [float(search["messages"]) for search in searches]
-        hops = [float(one["hops"]) for one in hit]
+        hops = [float(search["hops"]) for search in hit]
         source, *values = _reference_values(way, share, net, late)
         found_by = {"messages": costs, "hops to the file": hops}
         for (quantity, measured), value in zip(found_by.items(), values, strict=True):
@@ -216,8 +218,8 @@ def _strategies(
     }
     judged = TIGHT_GATE if net["kind"] == "regular" else None
     network = _describe_network(net)
-    found = experiments.strategies(seed, searches=runs, **what, **net)
-    for (name,), searches in _group_rows(found, "strategy").items():
+    all_searches = experiments.strategies(seed, searches=runs, **what, **net)
+    for (name,), searches in _group_rows(all_searches, "strategy").items():
         law, source = laws[name]
         setting = f"one walker, {name} copies of {what['files']} files, {network}"
         steps = [float(search["steps"]) for search in searches]
@@ -229,8 +231,8 @@ def _group_rows(
     found: Iterable[dict[str, Any]], *names: str
 ) -> dict[tuple[Any, ...], list[dict[str, Any]]]:
     groups: defaultdict[tuple[Any, ...], list[dict[str, Any]]] = defaultdict(list)
-    for one in found:
-        groups[tuple(one[name] for name in names)].append(one)
+    for measured in found:
+        groups[tuple(measured[name] for name in names)].append(measured)
     return groups
 
 
@@ -242,7 +244,7 @@ def _ratio_samples(floods: Sequence[tuple[float, int]]) -> list[float]:
     """
     mean = fmean(messages for _, messages in floods)
     whole = fmean(wasted * messages for wasted, messages in floods) / mean
-    return [100 * (whole + (one - whole) * sent / mean) for one, sent in floods]
+    return [100 * (whole + (wasted - whole) * sent / mean) for wasted, sent in floods]
 
 
 def _is_published(net: dict[str, Any]) -> bool:

@@ -112,20 +112,20 @@ def _false_alarms(n: int, loss: float, k: int, seeds: range) -> Row:
         ceil(TARGET_ALARMS / (len(seeds) * n * law / scale)) if law else MAX_PERIODS
     )
     periods = max(MIN_PERIODS, min(wanted, MAX_PERIODS))
-    found = [swim.false_alarms(n, loss, k, periods, seed) for seed in seeds]
+    rates = [swim.false_alarms(n, loss, k, periods, seed) for seed in seeds]
     what = f"false alarms, {n} members, loss {loss:g}, K = {k}, {periods} periods"
     source = "(1 - q^2)(1 - q^4)^K e/(e-1)"
     least = RULE_OF_THREE / (n * periods * len(seeds)) * scale
-    return row(what, "per member and period", found, law, source, WITHIN_FIFTH, least)
+    return row(what, "per member and period", rates, law, source, WITHIN_FIFTH, least)
 
 
 def load(options: ExperimentOptions) -> Iterator[Row]:
     """Yield the message load per member, and its growth with the group size."""
     sizes = options.sites or (8, 32, 128)
     sent = {n: [swim.load(n, 30, seed) for seed in options.seeds(3)] for n in sizes}
-    for n, found in sent.items():
+    for n, loads in sent.items():
         what = f"load without failures, {n} members"
-        yield row(what, "messages a period", found, 2.0, "2 to 3 (Das et al. 2002)")
+        yield row(what, "messages a period", loads, 2.0, "2 to 3 (Das et al. 2002)")
     if len(sizes) > 1:
         pairs = zip(sent[min(sizes)], sent[max(sizes)], strict=True)
         growths = [many / few - 1 for few, many in pairs]
@@ -165,12 +165,12 @@ def _suspicion_duration_s(config: SwimConfig, confirmed: int, seed: int) -> floa
     group = swim.Group(2, seed)
     ended = []
     ctx = group.nodes[0].protocol.ctx
-    one = Suspicion(ctx, config, 10, "first", lambda: ended.append(ctx.now()))
+    suspicion = Suspicion(ctx, config, 10, "first", lambda: ended.append(ctx.now()))
     for number in range(confirmed):
-        one.confirm(f"other {number}")
-    group.advance(2 * one.max_s)
+        suspicion.confirm(f"other {number}")
+    group.advance(2 * suspicion.max_s)
     (ended_s,) = ended
-    lasted_s: float = ended_s - one.began_s
+    lasted_s: float = ended_s - suspicion.began_s
     return lasted_s
 
 
@@ -210,8 +210,10 @@ def presets(options: ExperimentOptions) -> Iterator[Row]:
     for name, published in PRESETS.items():
         ours = getattr(SwimConfig, name)()
         for field, value in published.items():
-            found = [float(getattr(ours, field))]
-            yield row(f"{name} preset", field, found, value, "memberlist", EXACT_GATE)
+            measured = [float(getattr(ours, field))]
+            yield row(
+                f"{name} preset", field, measured, value, "memberlist", EXACT_GATE
+            )
 
 
 def lifeguard(options: ExperimentOptions) -> Iterator[Row]:
@@ -227,7 +229,7 @@ def lifeguard(options: ExperimentOptions) -> Iterator[Row]:
         what = f"Lifeguard, {n} members, {slow} slow, {len(seeds)} runs"
         yield row(what, "false deaths without", before)
         yield row(what, "false deaths with it", after)
-        remains = [one / max(fmean(before), 1 / len(seeds)) for one in after]
+        remains = [count / max(fmean(before), 1 / len(seeds)) for count in after]
         gate = Tolerance(inf, 0.08, is_share=False)
         source = "> 50 times fewer (Lifeguard 2018); a tenth passes"
         yield row(what, "share that remains", remains, 0.02, source, gate)

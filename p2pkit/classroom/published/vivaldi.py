@@ -77,8 +77,8 @@ def circle(nodes: int, radius_s: float, *_: object) -> RttMatrix:
     def rtt_s(i: int, j: int) -> float:
         if i == 0:
             return 2.0 * radius_s
-        one, other = (2.0 * pi * number / nodes for number in (i, j))
-        chord = hypot(cos(one) - cos(other), sin(one) - sin(other))
+        angle, other_angle = (2.0 * pi * number / nodes for number in (i, j))
+        chord = hypot(cos(angle) - cos(other_angle), sin(angle) - sin(other_angle))
         return chord * radius_s
 
     return rtt_matrix(nodes, rtt_s)
@@ -164,8 +164,8 @@ def rows(
     is the number of runs per median, and `seed` that of the first.
     """
     names = select_variants(variant, VARIANTS, None)
-    given = (nodes, cycles, far_s, dimensions, runs)
-    if any(number is not None and number <= 0 for number in given) or nodes == 1:
+    numbers = (nodes, cycles, far_s, dimensions, runs)
+    if any(number is not None and number <= 0 for number in numbers) or nodes == 1:
         reason = "errors need 2 nodes, and numbers above 0 of everything else"
         raise LabError(reason)
     asked = {"nodes": nodes, "far_s": far_s, "near_s": near_s, "dimensions": dimensions}
@@ -182,8 +182,8 @@ def _case_rows(
     count = cycles or CYCLES
     case = replace(published, **changes)
     is_published = (case, count) == (published, CYCLES)
-    found = [_run_case(case, count, seed) for seed in seeds]
-    all_errors = [errors(*one) for one in found]
+    runs = [_run_case(case, count, seed) for seed in seeds]
+    all_errors = [errors(*run) for run in runs]
     what = (
         f"{name}, {case.nodes} nodes in {case.dimensions}-D, {count} cycles, "
         f"median of {len(seeds)} runs"
@@ -200,7 +200,7 @@ def _case_rows(
         )
     if name == "circle":
         # The errors in the heights of the circle's center node and of the others
-        heights = [[node.coordinate.height_s for node in nodes] for nodes, _ in found]
+        heights = [[node.coordinate.height_s for node in nodes] for nodes, _ in runs]
         center = median(height[0] for height in heights) / case.far_s
         others = median(max(height[1:]) for height in heights) / case.far_s
         limit = 0.03 if is_published else None

@@ -105,9 +105,9 @@ class Explore:
         cached = self._cache[position]  # it stays without a ghost
         # Share the units: since Python 3.14, those of text labels cannot be copied.
         axes = cached.findobj(load("matplotlib.axis", "view").Axis)
-        figure = deepcopy(cached, {id(one.units): one.units for one in axes})
+        figure = deepcopy(cached, {id(axis.units): axis.units for axis in axes})
         pairs = zip(figure.axes, old.axes if old else (), strict=False)
-        ghosts = [one for ax, before in pairs for one in _draw_ghost(ax, before)]
+        ghosts = [ghost for ax, before in pairs for ghost in _draw_ghost(ax, before)]
         note = f"<p>Gray: {escape(self._settings(previous))}</p>" if ghosts else ""
         return output.image(figure) + note
 
@@ -178,7 +178,7 @@ class _LiveWidget:
         width = f"{max(map(len, explore.sliders)) + 2}ch"
         self._sliders = [
             widgets.SelectionSlider(
-                options=[(_label(one), i) for i, one in enumerate(values)],
+                options=[(_label(value), i) for i, value in enumerate(values)],
                 value=index,
                 description=name,
                 style={"description_width": width},
@@ -264,7 +264,7 @@ def _draw_ghost(ax: Any, old: Any) -> list[Any]:
 
 def _meaning(ax: Any) -> list[object]:
     """Return what must be equal for two plots to share axes: labels and categories."""
-    ticks = [one.get_text() for one in ax.get_xticklabels() + ax.get_yticklabels()]
+    ticks = [label.get_text() for label in ax.get_xticklabels() + ax.get_yticklabels()]
     names = [tick for tick in ticks if re.match(r"[^$]*[A-Za-z]", tick)]
     return [ax.get_xlabel(), ax.get_ylabel(), ax.get_xscale(), ax.get_yscale(), names]
 
@@ -283,9 +283,9 @@ def _start(draw: Callable[..., object], sliders: dict[str, list[Any]]) -> Positi
         )
         raise ValueError(reason) from None
     defaults = {
-        name: one.default
-        for name, one in signature.parameters.items()
-        if one.default is not one.empty
+        name: parameter.default
+        for name, parameter in signature.parameters.items()
+        if parameter.default is not parameter.empty
     }
     for name, values in sliders.items():
         if not values:

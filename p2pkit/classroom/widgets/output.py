@@ -155,7 +155,7 @@ def as_html(value: Any) -> str:
     if isinstance(value, Diagram):
         return value.html()
     if isinstance(value, list | tuple):  # last: a picture may be a named tuple
-        return "".join(as_html(one) for one in value)
+        return "".join(as_html(part) for part in value)
     if hasattr(figure := getattr(value, "figure", value), "savefig"):
         if pyplot := sys.modules.get("matplotlib.pyplot"):
             pyplot.close(figure)  # or Jupyter would show it at the end of the cell

@@ -154,7 +154,7 @@ class Predict:
 
     def static_html(self) -> str:
         """Return HTML without scripts, with the answer collapsed."""
-        items = "".join(f"<li>{escape(one)}</li>" for one in self.choices)
+        items = "".join(f"<li>{escape(choice)}</li>" for choice in self.choices)
         choices = f"<ul>{items}</ul>" if items else ""
         summary = "<summary>Make your guess, then open the answer</summary>"
         folded = f"<details>{summary}{self._answer_html(None)}</details>"
@@ -163,9 +163,10 @@ class Predict:
     def site_html(self) -> str:
         """Return HTML for a page without a kernel, with a script that takes a guess."""
         fields = "".join(
-            f'<label><input type="radio" name="guess" value="{escape(one)}" required> '
-            f"{escape(one)}</label><br>"
-            for one in self.choices
+            f'<label><input type="radio" name="guess" value="{escape(choice)}" '
+            "required> "
+            f"{escape(choice)}</label><br>"
+            for choice in self.choices
         ) or (
             '<label>Your guess: <input type="number" step="any" name="guess" required '
             f'style="border:1px solid #767676;width:8em"> {escape(self.unit)}</label> '
@@ -215,9 +216,9 @@ class Score:
 
     def _live(self, _: None, keep: output.Keep) -> Any:
         def update() -> None:
-            texts = {one for _, some in output.latest_texts.values() for one in some}
+            texts = {text for _, some in output.latest_texts.values() for text in some}
             states = map(output.reader_work().get, texts)
-            marks = [one["mark"] for one in states if isinstance(one, dict)]
+            marks = [state["mark"] for state in states if isinstance(state, dict)]
             widget.value = self._html(marks)
             keep(None, widget.value)
 
@@ -248,18 +249,18 @@ def check_answer(answer: Any, expected: Any, *, tolerance: float = 0) -> None:
     differ in case and in the spaces around it.
     """
     if answer is ...:
-        said = "No answer yet: replace the three dots in the cell above, and run it."
+        verdict = "No answer yet: replace the three dots in the cell above, and run it."
     elif _is_number(expected) and not _is_number(answer):
-        said = f"The answer should be one number, not a {type(answer).__name__}."
+        verdict = f"The answer should be one number, not a {type(answer).__name__}."
     else:
-        given, wanted = (
-            one.strip().casefold() if isinstance(one, str) else one
-            for one in (answer, expected)
+        actual, wanted = (
+            value.strip().casefold() if isinstance(value, str) else value
+            for value in (answer, expected)
         )
-        mark = _mark(given, wanted, _limits(expected, tolerance))
+        mark = _mark(actual, wanted, _limits(expected, tolerance))
         shown = f"{answer:.10g}" if isinstance(answer, float) else answer
-        said = f"Your answer, {shown}, is {mark}."
-    print(said)  # noqa: T201
+        verdict = f"Your answer, {shown}, is {mark}."
+    print(verdict)  # noqa: T201
 
 
 def _limits(expected: Any, tolerance: float) -> tuple[float, float]:
