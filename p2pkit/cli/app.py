@@ -100,8 +100,8 @@ def _with_options(
             warn(f"an add-on's option {name!r} is ignored: {why}")
             del options[name]
 
-    def run(**given: Any) -> None:
-        command(**given)
+    def run(**arguments: Any) -> None:
+        command(**arguments)
 
     vars(run)["__signature__"] = inspect.Signature(own)
     run.__annotations__ = {parameter.name: parameter.annotation for parameter in own}

@@ -14,18 +14,18 @@ from p2pkit.core.errors import LocalProtocolError
 from p2pkit.core.message import Settings
 
 
-def _resolve_aliases(kind: Any, given: dict[str, Any]) -> dict[str, Any]:
+def _resolve_aliases(kind: Any, keywords: dict[str, Any]) -> dict[str, Any]:
     aliases = kind._aliases
     # In a copy made with `asdict`, the alias holds the newer value.
-    is_copy = given.keys() >= kind._base_fields
-    given = {k: v for k, v in given.items() if k not in aliases or v is not None}
+    is_copy = keywords.keys() >= kind._base_fields
+    keywords = {k: v for k, v in keywords.items() if k not in aliases or v is not None}
     for alias, name in aliases.items():
-        if alias in given and is_copy:
-            given[name] = given[alias]
-        if alias in given and name in given and given[alias] != given[name]:
+        if alias in keywords and is_copy:
+            keywords[name] = keywords[alias]
+        if alias in keywords and name in keywords and keywords[alias] != keywords[name]:
             reason = f"{alias} is an alias of {name}, and both were given: keep {name}"
             raise LocalProtocolError(reason)
-    return {aliases.get(name, name): value for name, value in given.items()}
+    return {aliases.get(name, name): value for name, value in keywords.items()}
 
 
 def _move_aliases(settings: Any) -> None:
@@ -89,8 +89,8 @@ class _AcceptsAliases(msgspec.StructMeta):
         return kind
 
     # A struct cannot define __init__, so its metaclass translates the keywords.
-    def __call__(cls, *args: Any, **given: Any) -> Any:
-        return super().__call__(*args, **_resolve_aliases(cls, given))
+    def __call__(cls, *args: Any, **keywords: Any) -> Any:
+        return super().__call__(*args, **_resolve_aliases(cls, keywords))
 
 
 class OddsAliases(Settings, metaclass=_AcceptsAliases, frozen=True, kw_only=True):

@@ -81,19 +81,19 @@ def start_of(step: dis.Instruction) -> object:
     return step.positions and (step.positions.lineno, step.positions.col_offset)
 
 
-def _use_of_value(steps: list[dis.Instruction], at: int) -> str:
-    """Return what the instructions from `at` on do with the value on the stack."""
-    if at == len(steps):
+def _use_of_value(steps: list[dis.Instruction], index: int) -> str:
+    """Return what the instructions from `index` on do with the value on the stack."""
+    if index == len(steps):
         return KEPT
-    if _is_test(steps, at):
+    if _is_test(steps, index):
         return TESTED
-    if steps[at].opname in _ATTRIBUTES:
+    if steps[index].opname in _ATTRIBUTES:
         return INSPECTED
-    if steps[at].opname == "STORE_FAST":
-        return _use_of_variable(steps, steps[at].argval)
-    if [step.opname for step in steps[at + 1 : at + 2]] == ["STORE_ATTR"]:
+    if steps[index].opname == "STORE_FAST":
+        return _use_of_variable(steps, steps[index].argval)
+    if [step.opname for step in steps[index + 1 : index + 2]] == ["STORE_ATTR"]:
         return STORED
-    return _USES.get(steps[at].opname, KEPT)
+    return _USES.get(steps[index].opname, KEPT)
 
 
 def _use_of_variable(steps: list[dis.Instruction], name: str) -> str:
@@ -110,7 +110,7 @@ def _use_of_variable(steps: list[dis.Instruction], name: str) -> str:
     return use
 
 
-def _is_test(steps: list[dis.Instruction], at: int) -> bool:
-    if steps[at].opname in _CONSTANTS:
-        return steps[at + 1].opname in _COMPARISONS
-    return steps[at].opname.startswith(_TESTS)
+def _is_test(steps: list[dis.Instruction], index: int) -> bool:
+    if steps[index].opname in _CONSTANTS:
+        return steps[index + 1].opname in _COMPARISONS
+    return steps[index].opname.startswith(_TESTS)

@@ -167,18 +167,18 @@ def _check_arguments(
 def _require_work(
     paths: Sequence[Path],
     attempts: Sequence[Attempt],
-    found: Collection,
+    collection: Collection,
     only: list[str],
 ) -> None:
     has_work = any(not only or attempt.lab in only for attempt in attempts)
-    if paths and not has_work and not found.remarks:
+    if paths and not has_work and not collection.remarks:
         places = printable(", ".join(map(str, paths)))
         wanted = " or ".join(only or ["any lab"])
         fail(f"nothing to grade in {places}: found no notebook of {wanted}")
 
 
 def _downloads(
-    found: Collection,
+    collection: Collection,
     attempts: Sequence[Attempt],
     folder: GradesFolder,
     labs: list[str],
@@ -187,7 +187,7 @@ def _downloads(
     """Return the downloads, with the labs and time given now or in an earlier run."""
     from msgspec import structs
 
-    if labs and not found.downloads:
+    if labs and not collection.downloads:
         fail("--assignment is about a platform's download: name the download as well")
     if time:
         sightings = (sighting for attempt in attempts for sighting in attempt.sightings)
@@ -196,10 +196,10 @@ def _downloads(
             for sighting in sightings
             if sighting.label.platform == "moodle"
         }
-        if len(moodle) != 1 or len(found.downloads) != 1:
+        if len(moodle) != 1 or len(collection.downloads) != 1:
             fail("--downloaded is about one download from Moodle: name only that one")
     downloads = {}
-    for id_, new in found.downloads.items():
+    for id_, new in collection.downloads.items():
         download = folder.ledger.index.downloads.get(id_, new)
         if labs:
             download = structs.replace(download, labs=tuple(sorted(labs)))

@@ -20,7 +20,7 @@ MEMOS = {
 
 
 def table_options(
-    settings: Settings, **given: Path | str | bool | None
+    settings: Settings, **passed: Path | str | bool | None
 ) -> dict[str, Path | str | bool]:
     """Return the given options for tables, and earlier ones that the settings lack.
 
@@ -32,11 +32,11 @@ def table_options(
     }
     for name in last.keys() - {"column", "personal"}:
         last[name] = str(settings.out.resolve().parent / last[name])
-    roster = given["roster"] or (settings.roster if "roster" in last else None)
+    roster = passed["roster"] or (settings.roster if "roster" in last else None)
     if roster and str(Path(str(roster)).resolve()) != last.get("roster"):
         last.pop("column", None)  # it was another table's
     options: dict[str, Path | str | bool] = {
-        name: value for name, value in given.items() if value
+        name: value for name, value in passed.items() if value
     }
     for name, text in last.items():
         if name in options or getattr(settings, name):

@@ -149,8 +149,8 @@ def _kademlia_probes(cluster: Cluster) -> list[Probe]:
     wrong = b"12345678"
     tid = b"1234"
 
-    def announce(it: int) -> m.AnnouncePeer:
-        return m.AnnouncePeer(tid, it, False, unknown, 1, wrong)
+    def announce(sender: int) -> m.AnnouncePeer:
+        return m.AnnouncePeer(tid, sender, False, unknown, 1, wrong)
 
     return [
         ("Ping", near, lambda sender: m.Ping(tid, sender, False)),

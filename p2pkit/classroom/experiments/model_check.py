@@ -540,12 +540,14 @@ class RingModel:
             world = self._apply_input(world, asker, "receive", theirs, answer)
         return world
 
-    def _apply_input(self, world: RingState, at: int, *stimulus: Any) -> RingState:
-        state, sent = self.machines[at].react(world.nodes[at], *stimulus)
-        return self._send(self._with_state(world, at, state), at, sent)
+    def _apply_input(self, world: RingState, index: int, *stimulus: Any) -> RingState:
+        state, sent = self.machines[index].react(world.nodes[index], *stimulus)
+        return self._send(self._with_state(world, index, state), index, sent)
 
-    def _with_state(self, world: RingState, at: int, state: int) -> RingState:
-        return world._replace(nodes=(*world.nodes[:at], state, *world.nodes[at + 1 :]))
+    def _with_state(self, world: RingState, index: int, state: int) -> RingState:
+        return world._replace(
+            nodes=(*world.nodes[:index], state, *world.nodes[index + 1 :])
+        )
 
     def _send(self, world: RingState, asker: int, sent: Any) -> RingState:
         new = [PendingRequest(asker, self.index_of[to], what) for to, what in sent]

@@ -93,23 +93,23 @@ def _printable_text(raw: bytes) -> str:
     return text if is_text else text.partition(":")[0] + ":..."
 
 
-def _scalar(data: bytes, at: int) -> tuple[bytes, str]:
-    """Return the raw string or number at offset `at`, and its description."""
+def _scalar(data: bytes, offset: int) -> tuple[bytes, str]:
+    """Return the raw string or number at `offset`, and its description."""
     with suppress(ValueError):  # reported below
-        if data[at : at + 1] == b"i":
-            end = data.index(b"e", at)
-            return data[at : end + 1], f"number {int(data[at + 1 : end])}"
-        colon = data.index(b":", at)
+        if data[offset : offset + 1] == b"i":
+            end = data.index(b"e", offset)
+            return data[offset : end + 1], f"number {int(data[offset + 1 : end])}"
+        colon = data.index(b":", offset)
         start = colon + 1
-        length = int(data[at:colon])
+        length = int(data[offset:colon])
         text = data[start : start + length]
         if 0 <= length == len(text):
-            raw = data[at : start + length]
+            raw = data[offset : start + length]
             if text and text.isascii() and text.decode().isprintable():
                 return raw, repr(text.decode())
             return raw, f"{length} bytes {text.hex()[:8]}"
     reason = (
-        f"byte {at} begins no bencoded value: expected a length, i, l, d or e, and "
-        f"there is {data[at : at + 1]!r}"
+        f"byte {offset} begins no bencoded value: expected a length, i, l, d or e, and "
+        f"there is {data[offset : offset + 1]!r}"
     )
     raise LabError(reason)

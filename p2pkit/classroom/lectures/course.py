@@ -85,10 +85,10 @@ def rewrite_links(text: str, old: str, new: str, moved: Mapping[str, str]) -> st
     `moved` maps the old paths of other files to their new ones.
     """
 
-    def link(found: re.Match[str]) -> str:
-        if found["code"]:  # a call such as `rules[name](graph)` is no link
-            return found[0]
-        target = posixpath.normpath(posixpath.join(posixpath.dirname(old), found[0]))
+    def link(match: re.Match[str]) -> str:
+        if match["code"]:  # a call such as `rules[name](graph)` is no link
+            return match[0]
+        target = posixpath.normpath(posixpath.join(posixpath.dirname(old), match[0]))
         folder = posixpath.dirname(new) or "."
         return posixpath.relpath(moved.get(target, target), folder)
 
@@ -98,8 +98,8 @@ def rewrite_links(text: str, old: str, new: str, moved: Mapping[str, str]) -> st
 def with_listings(text: str) -> str:
     """Replace each line that only links to a textbook file with that file's source."""
 
-    def block(found: re.Match[str]) -> str:
-        source = (_TEXTBOOK / found["file"]).read_text("utf-8")
+    def block(match: re.Match[str]) -> str:
+        source = (_TEXTBOOK / match["file"]).read_text("utf-8")
         return f"```python\n{source}```"
 
     return _LISTING.sub(block, text)

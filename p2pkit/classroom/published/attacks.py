@@ -119,10 +119,10 @@ def _attack_rows(siege: Siege, seeds: Iterable[int], k: int) -> Iterator[Row]:
 
 
 def _phase_rows(
-    setting: str, found: list[dict[str, Sample]], gate: Tolerance, claim: float
+    setting: str, runs: list[dict[str, Sample]], gate: Tolerance, claim: float
 ) -> Iterator[Row]:
     for phase in (BEFORE, DURING, AFTER):
-        some = [run[phase] for run in found]
+        some = [run[phase] for run in runs]
         law = (claim, OWN_SOURCE, gate) if phase == DURING else UNHARMED
         yield row(setting, f"reads {phase}", [sample.success for sample in some], *law)
         shares = [sample.contamination for sample in some]

@@ -228,10 +228,10 @@ def _strategies(
 
 
 def _group_rows(
-    found: Iterable[dict[str, Any]], *names: str
+    measurements: Iterable[dict[str, Any]], *names: str
 ) -> dict[tuple[Any, ...], list[dict[str, Any]]]:
     groups: defaultdict[tuple[Any, ...], list[dict[str, Any]]] = defaultdict(list)
-    for measured in found:
+    for measured in measurements:
         groups[tuple(measured[name] for name in names)].append(measured)
     return groups
 

@@ -272,11 +272,11 @@ def _limits(expected: Any, tolerance: float) -> tuple[float, float]:
     return tolerance + rounding, _CLOSE_TOLERANCES * tolerance + rounding
 
 
-def _mark(given: Any, expected: Any, limits: tuple[float, float]) -> str:
+def _mark(answer: Any, expected: Any, limits: tuple[float, float]) -> str:
     if not _is_number(expected):
-        is_equal = given == expected  # an array compares its elements
+        is_equal = answer == expected  # an array compares its elements
         return "right" if getattr(is_equal, "ndim", 0) == 0 and is_equal else "wrong"
-    error = abs(float(given) - float(expected))
+    error = abs(float(answer) - float(expected))
     return "right" if error <= limits[0] else "close" if error <= limits[1] else "wrong"
 
 
