@@ -351,17 +351,17 @@ def _item_hints(kind: Any, args: tuple[Any, ...], count: int) -> tuple[Any, ...]
     return (item_hint,) * count
 
 
-def _is_alike(one: Any, other: Any) -> bool:
+def _is_alike(first: Any, second: Any) -> bool:
     """Return whether two readings are equal and of one type; an id is an integer."""
-    kinds = {type(one), type(other)}
+    kinds = {type(first), type(second)}
     if not (len(kinds) == 1 or kinds == {int, Id}):
         return False
-    if one is other or one != other:
-        return one is other
-    if isinstance(one, dict):
-        one, other = list(one.items()), list(other.items())
-    is_nested = isinstance(one, (list, tuple, set, frozenset))
-    return not is_nested or all(map(_is_alike, one, other))
+    if first is second or first != second:
+        return first is second
+    if isinstance(first, dict):
+        first, second = list(first.items()), list(second.items())
+    is_nested = isinstance(first, (list, tuple, set, frozenset))
+    return not is_nested or all(map(_is_alike, first, second))
 
 
 @cache

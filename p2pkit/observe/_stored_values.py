@@ -146,11 +146,11 @@ def as_json(value: Any, parents: tuple[int, ...] = ()) -> Any:
     A dict whose keys JSON cannot hold becomes a list of pairs.
     """
 
-    def convert(one: Any) -> Any:
+    def convert(part: Any) -> Any:
         for base in (int, float):  # the repr of an Id is abbreviated
-            if isinstance(one, base):
-                return base(one)
-        return one.tolist() if hasattr(type(one), "tolist") else repr(one)
+            if isinstance(part, base):
+                return base(part)
+        return part.tolist() if hasattr(type(part), "tolist") else repr(part)
 
     with suppress(TypeError, ValueError, RecursionError):
         plain = msgspec.to_builtins(value, enc_hook=convert)
@@ -383,8 +383,8 @@ def _build_collection(kind: Any, name: str, items: Sequence[Any]) -> Any:
 def _build_instance(kind: Any, name: str, values: dict[str, Any]) -> Any:
     """Return an instance with exactly these fields; None if its class has changed."""
     if issubclass(kind, Enum):
-        found = kind(values["value"])  # old runs have no name
-        return found if values.get("name", found.name) == found.name else None
+        instance = kind(values["value"])  # old runs have no name
+        return instance if values.get("name", instance.name) == instance.name else None
     own = field_names(kind)
     is_ours = kind.__module__.startswith("p2pkit.")
     if is_ours and (name, len(values)) in OLD_FIELD_COUNTS:
@@ -404,10 +404,10 @@ def _build_instance(kind: Any, name: str, values: dict[str, Any]) -> Any:
         return msgspec.convert(values["value"], kind)
     if issubclass(kind, tuple):
         return tuple.__new__(kind, map(values.get, own))
-    found = object.__new__(kind)  # a dataclass; its __init__ is not run
+    instance = object.__new__(kind)  # a dataclass; its __init__ is not run
     for field in values.items():
-        object.__setattr__(found, *field)
-    return found
+        object.__setattr__(instance, *field)
+    return instance
 
 
 def subclasses(base: type) -> list[Any]:

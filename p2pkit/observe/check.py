@@ -360,9 +360,9 @@ def _unless_links_are_unknown(
 
 
 def _by_node(
-    claim: str, nodes: Sequence[NodeSnapshot], found: dict[str, str]
+    claim: str, nodes: Sequence[NodeSnapshot], problems: dict[str, str]
 ) -> Verdict:
-    wrong = {name: message for name, message in found.items() if message}
+    wrong = {name: message for name, message in problems.items() if message}
     total = len(nodes)
     if not wrong:
         return Verdict(claim, total, total, "" if nodes else NO_LIVE_NODES)
@@ -371,8 +371,8 @@ def _by_node(
     return Verdict(claim, total - len(wrong), total, f"{message}.", evidence)
 
 
-def _lookup(cluster: Watched, at: int, key: int) -> tuple[Any, P2PError | None]:
-    node = require_running(cluster[at])
+def _lookup(cluster: Watched, index: int, key: int) -> tuple[Any, P2PError | None]:
+    node = require_running(cluster[index])
     try:
         return node.lookup(Id(key)), None
     except P2PError as error:

@@ -15,16 +15,17 @@ if TYPE_CHECKING:
 
 def mark_attack(
     run: ClusterRun,
-    told: Mapping[LoggedMessage, StoryMessage],
+    story_messages: Mapping[LoggedMessage, StoryMessage],
     parents: Mapping[LoggedMessage, LoggedMessage | None],
 ) -> None:
     """Fill in the fields for an attack, and make its answers a part of the route.
 
-    `told` has the story's version of each message, and lists its parent before it.
+    `story_messages` has the story's version of each message, with every parent listed
+    before its children.
     """
     owners: dict[LoggedMessage | None, str] = {None: ""}  # of the address at its root
-    costs = costs_of(run, (message.carried() for message in told))
-    for (message, marked), cost in zip(told.items(), costs, strict=True):
+    costs = costs_of(run, (message.carried() for message in story_messages))
+    for (message, marked), cost in zip(story_messages.items(), costs, strict=True):
         marked.wire_bytes = cost.wire_bytes
         marked.arrived_bytes = cost.wire_bytes * len(message.receipts)
         if source := message.sent.claimed:

@@ -49,61 +49,70 @@ class Narrator:
             self._hop(*pair) for pair in islice(self._built.told.items(), MAX_STEPS)
         ]
 
-    def _hop(self, message: LoggedMessage, told: StoryMessage) -> Hop:
-        role = self._role_of(message, told)
+    def _hop(self, message: LoggedMessage, story_message: StoryMessage) -> Hop:
+        role = self._role_of(message, story_message)
         step = self._built.steps.get(message)
         if step and not (step.ok and message.arrived_s <= step.at_s + step.took_s):
             step = None
-        fate = FATES.get(role, "").format(target=told.target)
+        fate = FATES.get(role, "").format(target=story_message.target)
         if message.refusal:
-            fate = f"{told.target} drops it ({message.refusal})"
+            fate = f"{story_message.target} drops it ({message.refusal})"
         elif role == "lost":
             reason = message.losses[0].kind if message.losses else "not seen to arrive"
             fate = f"it is lost ({reason})"
         if sentence := self._own_sentence(message):
             has_fate = fate and role != "edge"
             ending = (
-                fate if fate.startswith(told.target) else fate[:1].upper() + fate[1:]
+                fate
+                if fate.startswith(story_message.target)
+                else fate[:1].upper() + fate[1:]
             )
             caption = f"{sentence} {ending}." if has_fate else sentence
         elif step:
             caption = step.caption
         else:
             way = "back to" if role == "back" else "to"
-            sends = f"{told.source} sends {told.kind} {way} {told.target}"
+            sends = (
+                f"{story_message.source} sends {story_message.kind} "
+                f"{way} {story_message.target}"
+            )
             caption = f"{sends}; {fate}" if fate else sends
-        if told.claimed not in ("", told.source):
-            caption = f"With the address of {told.claimed}: {caption}"
+        if story_message.claimed not in ("", story_message.source):
+            caption = f"With the address of {story_message.claimed}: {caption}"
         return Hop(
-            told.at_s,
-            told.took_s,
-            told.source,
-            told.target,
-            told.kind,
+            story_message.at_s,
+            story_message.took_s,
+            story_message.source,
+            story_message.target,
+            story_message.kind,
             ok=role != "lost",
-            number=told.number,
-            depth=told.hop,
+            number=story_message.number,
+            depth=story_message.hop,
             caption=caption,
             returned=step.returned if step else (),
             role=role,
             size_bytes=message.sent.what[1],
         )
 
-    def _role_of(self, message: LoggedMessage, told: StoryMessage) -> str:
+    def _role_of(self, message: LoggedMessage, story_message: StoryMessage) -> str:
         story = self._built.story
-        if told.role == "lost":
+        if story_message.role == "lost":
             return "lost"
-        if told.is_answer:
+        if story_message.is_answer:
             return "back"
-        if not told.is_forward:
+        if not story_message.is_forward:
             return "back" if self._built.is_return(message) else ""
-        if told.role == "wasted":
+        if story_message.role == "wasted":
             return "unneeded" if message in self._built.steps else "duplicate"
-        if told.role == "other":
+        if story_message.role == "other":
             return "again"
         is_exact = story.is_complete and not story.is_lower_bound
-        is_leaf = told.is_first and told.number not in self._continued
-        return "edge" if is_exact and is_leaf and self._built.is_copy(told) else ""
+        is_leaf = story_message.is_first and story_message.number not in self._continued
+        return (
+            "edge"
+            if is_exact and is_leaf and self._built.is_copy(story_message)
+            else ""
+        )
 
     def _own_sentence(self, message: LoggedMessage) -> str:
         payload, size_bytes = message.sent.what

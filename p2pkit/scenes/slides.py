@@ -82,10 +82,10 @@ def _check_edges(scenes: list[Scene], kinds: Sequence[str]) -> None:
         raise LocalProtocolError(reason)
 
 
-def _until_slide(script: Script, found: list[Slide]) -> Script:
+def _until_slide(script: Script, yielded: list[Slide]) -> Script:
     """Forward a script's requests until it ends or yields a slide.
 
-    The slide is appended to `found`.
+    The slide is appended to `yielded`.
     """
     try:
         request = next(script)
@@ -98,7 +98,7 @@ def _until_slide(script: Script, found: list[Slide]) -> Script:
                 request = script.send(result)
     except StopIteration:
         return
-    found.append(request)
+    yielded.append(request)
 
 
 def current_scene(run: ClusterRun) -> Scene:

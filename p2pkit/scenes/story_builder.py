@@ -106,9 +106,9 @@ class StoryBuilder:
         """Return whether a message goes back along the way on which it was caused."""
         return message in self._returns
 
-    def is_copy(self, told: StoryMessage) -> bool:
+    def is_copy(self, message: StoryMessage) -> bool:
         """Return whether a message carries one of the operation's broadcasts."""
-        return told.kind in self._broadcasts.kinds
+        return message.kind in self._broadcasts.kinds
 
     def _build(self) -> None:
         story = self.story
@@ -222,33 +222,37 @@ class StoryBuilder:
 
     # Roles.
 
-    def _role_of(self, message: LoggedMessage, told: StoryMessage) -> Role:
-        if message in self._members.lost or told.refusal:
+    def _role_of(self, message: LoggedMessage, story_message: StoryMessage) -> Role:
+        if message in self._members.lost or story_message.refusal:
             return "lost"
-        if told.is_answer:
+        if story_message.is_answer:
             return "result"
-        if self._is_wasted(message, told):
+        if self._is_wasted(message, story_message):
             return "wasted"
-        if not told.is_forward:
+        if not story_message.is_forward:
             return "result" if message.sent.is_useful else "other"
-        is_news = told.is_first or message in self._broadcasts.firsts
-        is_repeat = told.target in self._reached and not (is_news or self._requests)
+        is_news = story_message.is_first or message in self._broadcasts.firsts
+        is_repeat = story_message.target in self._reached and not (
+            is_news or self._requests
+        )
         return "other" if is_repeat and message.receipts else "useful"
 
-    def _is_wasted(self, message: LoggedMessage, told: StoryMessage) -> bool:
+    def _is_wasted(self, message: LoggedMessage, story_message: StoryMessage) -> bool:
         """Return whether a message is a duplicate, an unneeded request or its reply."""
-        if self.is_copy(told):
-            informed = self._broadcasts.informed.get(told.target)
+        if self.is_copy(story_message):
+            informed = self._broadcasts.informed.get(story_message.target)
             was_informed = informed and informed.at_s <= message.arrived_s < inf
             return bool(was_informed) and message not in self._broadcasts.firsts
-        if told.kind in self._requests:
+        if story_message.kind in self._requests:
             step = self.steps.get(message)
             return bool(step and step.role == "unneeded" and not message.sent.is_useful)
         if message in self._repeats:
             return True
         cause = self._cause_of(message)
         is_answer = (
-            cause and cause.kind in self._requests and cause.source == told.target
+            cause
+            and cause.kind in self._requests
+            and cause.source == story_message.target
         )
         return bool(is_answer and cause and cause.role == "wasted")
 
@@ -262,8 +266,8 @@ class StoryBuilder:
                 yield message
             arrived.add(answer)
 
-    def _part_of(self, message: LoggedMessage, told: StoryMessage) -> str:
-        if told.role in ("lost", "wasted"):
+    def _part_of(self, message: LoggedMessage, story_message: StoryMessage) -> str:
+        if story_message.role in ("lost", "wasted"):
             return WASTE
         if message in self._broadcasts.firsts or message.sent.is_useful:
             return USEFUL

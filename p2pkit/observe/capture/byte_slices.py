@@ -63,40 +63,42 @@ class ByteSlices:
         begin = int(self.start[index])
         return self.data[begin : begin + int(self.length[index])].tobytes()
 
-    def byte(self, at: int | Ints) -> Bytes:
-        """Return the byte at offset `at` of each slice."""
-        inside = (at >= 0) & (at < self.length)
+    def byte(self, offset: int | Ints) -> Bytes:
+        """Return the byte at `offset` of each slice."""
+        inside = (offset >= 0) & (offset < self.length)
         if inside.all():
-            return self.data.take(self.start + at)
+            return self.data.take(self.start + offset)
         octets: Bytes = np.zeros(len(self), np.uint8)
         where = np.flatnonzero(inside)
-        octets[where] = self.data.take(self.start[where] + _select(at, where))
+        octets[where] = self.data.take(self.start[where] + _select(offset, where))
         return octets
 
-    def uint_be(self, at: int | Ints, size: int) -> Ints:
+    def uint_be(self, offset: int | Ints, size: int) -> Ints:
         """Read a big-endian integer of `size` bytes, at most 7, from each slice."""
-        inside = (at >= 0) & (at + size <= self.length)
+        inside = (offset >= 0) & (offset + size <= self.length)
         numbers = np.zeros(len(self), np.int64)
         where = np.flatnonzero(inside)
-        words = self._words(self.start[where] + _select(at, where) + size).byteswap()
+        words = self._words(
+            self.start[where] + _select(offset, where) + size
+        ).byteswap()
         numbers[where] = (words & np.uint64((1 << 8 * size) - 1)).view(np.int64)
         return numbers
 
-    def uint_le(self, at: int | Ints, size: int) -> Ints:
+    def uint_le(self, offset: int | Ints, size: int) -> Ints:
         """Read a little-endian integer of `size` bytes, at most 7, from each slice."""
-        inside = (at >= 0) & (at + size <= self.length)
+        inside = (offset >= 0) & (offset + size <= self.length)
         numbers = np.zeros(len(self), np.int64)
         where = np.flatnonzero(inside)
-        words = self._words(self.start[where] + _select(at, where) + size)
+        words = self._words(self.start[where] + _select(offset, where) + size)
         numbers[where] = (words >> np.uint64(8 * (WORD - size))).view(np.int64)
         return numbers
 
-    def has(self, at: int | Ints, literal: bytes) -> Mask:
-        matches = np.asarray((at >= 0) & (at + len(literal) <= self.length))
+    def has(self, offset: int | Ints, literal: bytes) -> Mask:
+        matches = np.asarray((offset >= 0) & (offset + len(literal) <= self.length))
         for first in range(0, len(literal), WORD):
             part = literal[first : first + WORD]
             where = np.flatnonzero(matches)
-            ends = self.start[where] + _select(at, where) + first + len(part)
+            ends = self.start[where] + _select(offset, where) + first + len(part)
             words = self._words(ends) >> np.uint64(8 * (WORD - len(part)))
             matches[where] = words == np.uint64(int.from_bytes(part, "little"))
         return matches
@@ -107,11 +109,11 @@ class ByteSlices:
     def ends_with(self, literal: bytes) -> Mask:
         return self.has(self.length - len(literal), literal)
 
-    def texts(self, at: int | Ints, length: Ints, most: int) -> NDArray[np.bytes_]:
+    def texts(self, offset: int | Ints, length: Ints, most: int) -> NDArray[np.bytes_]:
         """Read a short string from each slice, truncated to `most` bytes."""
         rows = np.zeros((len(self), most), np.uint8)
         for i in range(min(most, int(length.max(initial=0)))):
-            rows[:, i] = np.where(i < length, self.byte(at + i), 0)
+            rows[:, i] = np.where(i < length, self.byte(offset + i), 0)
         texts: NDArray[np.bytes_] = rows.view(f"S{most}").ravel()
         return texts
 
@@ -132,5 +134,5 @@ def joined(parts: Sequence[ByteSlices]) -> ByteSlices:
     )
 
 
-def _select(at: int | Ints, where: Ints) -> int | Ints:
-    return at if isinstance(at, int) else at[where]
+def _select(offset: int | Ints, where: Ints) -> int | Ints:
+    return offset if isinstance(offset, int) else offset[where]

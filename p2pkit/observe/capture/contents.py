@@ -114,8 +114,8 @@ def _latest_rings(file: IO[bytes], max_rings: int) -> bytes:
     return b"".join(_read_at(file, *block) for block in headers + rings[-max_rings:])
 
 
-def _read_at(file: IO[bytes], at: int, length: int) -> bytes:
-    file.seek(at)
+def _read_at(file: IO[bytes], offset: int, length: int) -> bytes:
+    file.seek(offset)
     return file.read(length)
 
 

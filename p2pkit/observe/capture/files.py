@@ -342,55 +342,55 @@ class BlockParser:
             offset = self._blocks(offset + step)
             self.sections.append((self.first_interface, len(self.interfaces)))
 
-    def _section(self, at: int) -> int:
+    def _section(self, offset: int) -> int:
         """Start a pcapng section; return its header's length, or 0 if damaged."""
-        order = BYTE_ORDERS.get(bytes(self.view[at + 8 : at + 12]))
+        order = BYTE_ORDERS.get(bytes(self.view[offset + 8 : offset + 12]))
         if order is None:
-            self._stop(at, "a section without a byte order")
+            self._stop(offset, "a section without a byte order")
             return 0
         self.order = order
         self.first_interface = len(self.interfaces)
-        (length,) = struct.unpack_from(order + "I", self.view, at + 4)
-        if length % 4 or length < 28 or at + length > len(self.data):
-            self._stop(at, f"a section's head of {length:,} bytes")
+        (length,) = struct.unpack_from(order + "I", self.view, offset + 4)
+        if length % 4 or length < 28 or offset + length > len(self.data):
+            self._stop(offset, f"a section's head of {length:,} bytes")
             return 0
         return int(length)
 
-    def _blocks(self, at: int) -> int:
-        """Index the blocks from `at` on; return the next section's offset."""
+    def _blocks(self, offset: int) -> int:
+        """Index the blocks from `offset` on; return the next section's offset."""
         head = struct.Struct(self.order + "II").unpack_from
         size = len(self.data)
         rows = self.rows[self.order]
-        while at + FRAME_BYTES <= size:
-            kind, length = head(self.view, at)
+        while offset + FRAME_BYTES <= size:
+            kind, length = head(self.view, offset)
             if kind == SECTION:
-                return at
-            if length % 4 or not FRAME_BYTES <= length <= size - at:
-                return self._stop_at_block(at, length)
+                return offset
+            if length % 4 or not FRAME_BYTES <= length <= size - offset:
+                return self._stop_at_block(offset, length)
             if kind == PACKET:
-                row = rows.at(at)
+                row = rows.at(offset)
                 self.packets[self.order].append((row, len(self.sections)))
-                at = int(row[-1])
-                (length,) = self.field(at + 4, "I")
+                offset = int(row[-1])
+                (length,) = self.field(offset + 4, "I")
             elif kind == RING_BLOCK:
-                self.rings.append((at, length, len(self.sections)))
+                self.rings.append((offset, length, len(self.sections)))
             elif kind in READERS:
-                READERS[kind](self, at, length)
-            at += length
-        if at != size:
-            self._stop_at_block(at, FRAME_BYTES)
+                READERS[kind](self, offset, length)
+            offset += length
+        if offset != size:
+            self._stop_at_block(offset, FRAME_BYTES)
         return size
 
-    def _stop_at_block(self, at: int, length: int) -> int:
+    def _stop_at_block(self, offset: int, length: int) -> int:
         if length % 4 or not FRAME_BYTES <= length <= MAX_BLOCK_BYTES:
-            self._stop(at, f"a block of {length:,} bytes cannot be")
+            self._stop(offset, f"a block of {length:,} bytes cannot be")
         else:
-            self._stop(at, "it ends in the middle of a block")
+            self._stop(offset, "it ends in the middle of a block")
         return len(self.data)
 
-    def _stop(self, at: int, why: str) -> None:
+    def _stop(self, offset: int, why: str) -> None:
         self.damage = (
-            f"{self.name} is damaged at byte {at:,}: {why}; what stands before it "
+            f"{self.name} is damaged at byte {offset:,}: {why}; what stands before it "
             "is kept"
         )
 
@@ -419,9 +419,9 @@ class BlockParser:
         end = ends[section]
         return np.where(first + interface < end, first + interface, -1)
 
-    def field(self, at: int, form: str) -> tuple[int, ...]:
+    def field(self, offset: int, form: str) -> tuple[int, ...]:
         """Unpack integers in the current section's byte order."""
-        return struct.unpack_from(self.order + form, self.view, at)
+        return struct.unpack_from(self.order + form, self.view, offset)
 
 
 class BlockRuns:
@@ -440,14 +440,14 @@ class BlockRuns:
         self._first = self._last = 0  # the range of words that `_begins` covers
         self._begins = self._breaks = ints([])
 
-    def at(self, at: int) -> Ints:
-        """Return the block offsets of the run that starts at byte `at`."""
-        word = at // 4
+    def at(self, offset: int) -> Ints:
+        """Return the block offsets of the run that starts at `offset`."""
+        word = offset // 4
         if not self._first <= word < self._last:
             self._scan(word)
         place = int(np.searchsorted(self._begins, word))
         if place == len(self._begins) or self._begins[place] != word:
-            return ints([at])  # its trailing length does not match
+            return ints([offset])  # its trailing length does not match
         end = self._breaks[np.searchsorted(self._breaks, place)]
         return self._begins[place : end + 1] * 4
 
@@ -528,39 +528,41 @@ def _nanoseconds(unit: int, is_binary: bool, units: Ints) -> Ints:
     return ns.view(np.int64)
 
 
-def _read_simple(walk: BlockParser, at: int, length: int) -> None:
+def _read_simple(walk: BlockParser, offset: int, length: int) -> None:
     """Parse a Simple Packet Block, which has no timestamp."""
     if length < 16:
         return
-    (wire,) = walk.field(at + 8, "I")
+    (wire,) = walk.field(offset + 8, "I")
     stored = min(wire, length - 16)
     if len(walk.interfaces) > walk.first_interface:
         max_bytes = walk.interfaces[walk.first_interface].most_bytes
         stored = min(stored, max_bytes or stored)
-    walk.other_packets.append((at + 12, stored, wire, NO_TIME, 0, len(walk.sections)))
+    walk.other_packets.append(
+        (offset + 12, stored, wire, NO_TIME, 0, len(walk.sections))
+    )
 
 
-def _read_obsolete(walk: BlockParser, at: int, length: int) -> None:
+def _read_obsolete(walk: BlockParser, offset: int, length: int) -> None:
     """Parse the obsolete Packet Block of the early drafts."""
     if length < 32:
         return
-    interface, _, high, low, stored, wire = walk.field(at + 8, "HHIIII")
+    interface, _, high, low, stored, wire = walk.field(offset + 8, "HHIIII")
     stored = stored if stored <= length - 32 else -1
     units = (high << 32 | low) & (1 << 63) - 1
     section = len(walk.sections)
-    walk.other_packets.append((at + 28, stored, wire, units, interface, section))
+    walk.other_packets.append((offset + 28, stored, wire, units, interface, section))
 
 
 # --- metadata blocks ---
 
 
-def _read_interface(walk: BlockParser, at: int, length: int) -> None:
+def _read_interface(walk: BlockParser, offset: int, length: int) -> None:
     if length < 20:
         return
-    link, _, max_bytes = walk.field(at + 8, "HHI")
+    link, _, max_bytes = walk.field(offset + 8, "HHI")
     resolution = 6
     offset_s = 0
-    for code, value in _options(walk, at + 16, at + length - 4):
+    for code, value in _options(walk, offset + 16, offset + length - 4):
         if code == RESOLUTION and value:
             resolution = value[0]
         elif code == OFFSET and len(value) == 8:
@@ -570,20 +572,20 @@ def _read_interface(walk: BlockParser, at: int, length: int) -> None:
     walk.interfaces.append(InterfaceBlock(link, max_bytes, resolution, offset_s))
 
 
-def _options(walk: BlockParser, at: int, end: int) -> Iterator[tuple[int, bytes]]:
+def _options(walk: BlockParser, offset: int, end: int) -> Iterator[tuple[int, bytes]]:
     """Yield the code and value of each option or record, up to the end marker."""
-    while at + 4 <= end:
-        code, length = walk.field(at, "HH")
-        if code == 0 or at + 4 + length > end:
+    while offset + 4 <= end:
+        code, length = walk.field(offset, "HH")
+        if code == 0 or offset + 4 + length > end:
             return
-        yield code, bytes(walk.view[at + 4 : at + 4 + length])
-        at += 4 + length + -length % 4
+        yield code, bytes(walk.view[offset + 4 : offset + 4 + length])
+        offset += 4 + length + -length % 4
 
 
-def _read_names(walk: BlockParser, at: int, length: int) -> None:
+def _read_names(walk: BlockParser, offset: int, length: int) -> None:
     """Parse a Name Resolution Block: addresses with NUL-terminated names."""
     families = {1: (socket.AF_INET, 4), 2: (socket.AF_INET6, 16)}
-    for code, value in _options(walk, at + 8, at + length - 4):
+    for code, value in _options(walk, offset + 8, offset + length - 4):
         family, size = families.get(code, (None, 0))
         if family is not None and len(value) > size:
             name = value[size:].split(b"\0")[0].decode(errors="replace")
@@ -607,11 +609,13 @@ SpooledPacket = tuple[int, int, int, int]
 """A packet's offset, stored length, wire length and timestamp in nanoseconds."""
 
 
-def ring_packets(data: Bytes, at: int, length: int) -> Iterator[SpooledPacket]:
-    """Yield the complete packets in the ring block of `length` bytes at `at`."""
+def ring_packets(
+    data: Bytes, block_offset: int, length: int
+) -> Iterator[SpooledPacket]:
+    """Yield the complete packets in a ring block of `length` bytes."""
     view = data.data
-    end = at + length
-    begin = at + SPOOL_HEAD_BYTES
+    end = block_offset + length
+    begin = block_offset + SPOOL_HEAD_BYTES
     if begin + BLOCK_HEAD_AT + BLOCK_HEAD.size > end:
         return
     count, offset, _ = BLOCK_HEAD.unpack_from(view, begin + BLOCK_HEAD_AT)

@@ -299,12 +299,12 @@ def read_endpoints(headers: Headers) -> Endpoints:
 
 
 def _endpoint_keys(
-    headers: Headers, hosts: dict[bytes, int], at: int, at_6: int, ports: Ints
+    headers: Headers, hosts: dict[bytes, int], offset_4: int, offset_6: int, ports: Ints
 ) -> Ints:
     """Encode each packet's host and port as an integer key; see `_decode_endpoint`."""
     has_port = np.isin(headers.carried, (TCP, UDP))
     has_port |= headers.source_port + headers.destination_port > 0
-    numbers = (headers.network.uint_be(at, 4) << 16) | ports
+    numbers = (headers.network.uint_be(offset_4, 4) << 16) | ports
     numbers += np.where(has_port, 0, NO_PORT)
     is_ip = headers.network_bytes > 0
     if is_ip.all() and not headers.is_ipv6.any():
@@ -312,7 +312,7 @@ def _endpoint_keys(
     numbers[~is_ip] = IPV6_FLAG * 2
     wide = np.flatnonzero(is_ip & headers.is_ipv6)
     network = headers.network[wide]
-    rows = network.data[network.start[:, None] + at_6 + np.arange(16)]
+    rows = network.data[network.start[:, None] + offset_6 + np.arange(16)]
     unique_rows, places = np.unique(rows, axis=0, return_inverse=True)
     known = ints([hosts.setdefault(row.tobytes(), len(hosts)) for row in unique_rows])
     host = known[places.ravel()] << 16
@@ -426,12 +426,12 @@ class _FragmentBuffer:
         """Return whether a fragment is from a later datagram that reuses the id."""
         return start in self.by_offset and self.by_offset[start][1] != data
 
-    def add(self, packet: int, one: Fragment, data: bytes) -> None:
-        if one.start not in self.by_offset:
-            self.by_offset[one.start] = packet, data, one.carried
+    def add(self, packet: int, fragment: Fragment, data: bytes) -> None:
+        if fragment.start not in self.by_offset:
+            self.by_offset[fragment.start] = packet, data, fragment.carried
             self.received_bytes += len(data)
-        if not one.has_more:
-            self.whole_bytes = one.start + len(data)
+        if not fragment.has_more:
+            self.whole_bytes = fragment.start + len(data)
 
     def joined(self, last: int) -> ReassembledPacket | None:
         """Return the datagram; None if fragments overlap or the header is bad."""

@@ -93,8 +93,8 @@ def _read_raw_ip(frame: ByteSlices) -> Link:
     return np.zeros(len(frame), np.int64), _version_type(frame, 0)
 
 
-def _version_type(frame: ByteSlices, at: int | Ints) -> Ints:
-    version = frame.byte(at) >> 4
+def _version_type(frame: ByteSlices, offset: int | Ints) -> Ints:
+    version = frame.byte(offset) >> 4
     return np.where(version == 4, IPV4, np.where(version == 6, IPV6, NOT_IP))
 
 
@@ -115,12 +115,12 @@ def _pflog(frame: ByteSlices) -> Link:
     return (frame.byte(0).astype(np.int64) + 3) // 4 * 4, _family_type(frame.byte(1))
 
 
-def _ppp(frame: ByteSlices, at: int = 0) -> Link:
+def _ppp(frame: ByteSlices, offset: int = 0) -> Link:
     """Read PPP with optional address and control fields, or Cisco HDLC."""
-    is_cisco = (frame.byte(at) | 0x80) == 0x8F
-    is_cisco &= frame.byte(at + 1) == 0
-    size = np.where(is_cisco, 4, np.where(frame.has(at, b"\xff\x03"), 2, 0))
-    return at + size, np.where(is_cisco, frame.uint_be(at + 2, 2), PPP)
+    is_cisco = (frame.byte(offset) | 0x80) == 0x8F
+    is_cisco &= frame.byte(offset + 1) == 0
+    size = np.where(is_cisco, 4, np.where(frame.has(offset, b"\xff\x03"), 2, 0))
+    return offset + size, np.where(is_cisco, frame.uint_be(offset + 2, 2), PPP)
 
 
 # The NFLOG TLV type that holds the packet, and the maximum TLVs examined.

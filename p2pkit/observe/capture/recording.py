@@ -279,10 +279,10 @@ class Recorder:
             if self._control.fileno() in ready:
                 return
 
-    def _drain_remaining(self, seen: ring.KernelCounts) -> None:
+    def _drain_remaining(self, counts: ring.KernelCounts) -> None:
         """Drain the ring until every packet that the kernel counted is read."""
         deadline_s = time.monotonic() + DRAIN_TIMEOUT_S
-        while (missing := seen.packets - seen.dropped - self._drained) > 0:
+        while (missing := counts.packets - counts.dropped - self._drained) > 0:
             if time.monotonic() > deadline_s:
                 self._error = f"{missing} packets did not come out of the ring"
                 return
@@ -292,16 +292,20 @@ class Recorder:
     def _drain(self) -> None:
         self._drained += self._ring.drain(self._spool.append)
 
-    def _finish(self, names: Names, found: ring.KernelCounts) -> Report:
+    def _finish(self, names: Names, counts: ring.KernelCounts) -> Report:
         self._ring.close()
         census = finish(Path(self._config.path), names)
         ending = pcapng.statistics(
-            time.time_ns(), self._began_ns, found.packets, found.dropped, census.packets
+            time.time_ns(),
+            self._began_ns,
+            counts.packets,
+            counts.dropped,
+            census.packets,
         )
         with contextlib.suppress(OSError):  # the disk may be full
             os.write(self._file, ending)
         trouble = self._error or self._spool.error
-        return Report(*found, self._spool.unsaved, trouble, census)
+        return Report(*counts, self._spool.unsaved, trouble, census)
 
 
 def _read_line(control: socket.socket) -> bytes:

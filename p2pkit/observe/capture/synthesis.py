@@ -84,21 +84,31 @@ class Stream:
         self._first = 1 if is_begun else 0
         self.ended: set[Address] = set()
 
-    def segment(self, one: Segment, number: int, options: bytes = b"") -> bytes:
+    def segment(self, segment: Segment, number: int, options: bytes = b"") -> bytes:
         """Return the frame of a segment, and advance the sequence number."""
-        ends = socket.inet_aton(one.source[0]), socket.inet_aton(one.target[0])
-        sequence = self._next.get(one.source, self._first)
-        acked = self._next.get(one.target, self._first) if one.flags & ACK else 0
+        ends = socket.inet_aton(segment.source[0]), socket.inet_aton(segment.target[0])
+        sequence = self._next.get(segment.source, self._first)
+        acked = (
+            self._next.get(segment.target, self._first) if segment.flags & ACK else 0
+        )
         offset = (_TCP.size + len(options)) // 4 << 4
-        tcp = (one.source[1], one.target[1], sequence, acked, offset, one.flags, WINDOW)
-        rest = options + one.data
+        tcp = (
+            segment.source[1],
+            segment.target[1],
+            sequence,
+            acked,
+            offset,
+            segment.flags,
+            WINDOW,
+        )
+        rest = options + segment.data
         length = _TCP.size + len(rest)
         pseudo = _PSEUDO.pack(*ends, 0, socket.IPPROTO_TCP, length)
         total = checksum(pseudo + _TCP.pack(*tcp, 0, 0) + rest)
-        carried = len(one.data) + (1 if one.flags & (SYN | FIN) else 0)
-        self._next[one.source] = (sequence + carried) & 0xFFFF_FFFF
-        segment = _TCP.pack(*tcp, total, 0) + rest
-        return _frame(ends, socket.IPPROTO_TCP, number, segment)
+        carried = len(segment.data) + (1 if segment.flags & (SYN | FIN) else 0)
+        self._next[segment.source] = (sequence + carried) & 0xFFFF_FFFF
+        tcp_bytes = _TCP.pack(*tcp, total, 0) + rest
+        return _frame(ends, socket.IPPROTO_TCP, number, tcp_bytes)
 
 
 def handshake(source: Address, target: Address) -> tuple[Segment, ...]:

@@ -68,24 +68,24 @@ class _FrameSynthesizer:
                     stream = self._streams[frozenset((note.source, note.target))]
                     yield note.at_ns, stream.segment(segment, self._number)
 
-    def _segments(self, one: TapEntry) -> Iterator[Segment]:
-        ends = frozenset((one.source, one.target))
-        is_inside = bool(self._names.of(one.source))
-        if one.kind == tap.OPENED or (one.kind == tap.ACCEPTED and not is_inside):
+    def _segments(self, note: TapEntry) -> Iterator[Segment]:
+        ends = frozenset((note.source, note.target))
+        is_inside = bool(self._names.of(note.source))
+        if note.kind == tap.OPENED or (note.kind == tap.ACCEPTED and not is_inside):
             self._streams[ends] = Stream(is_begun=False)
-            yield from handshake(one.source, one.target)
+            yield from handshake(note.source, note.target)
             return
         ended = self._streams.setdefault(ends, Stream(is_begun=True)).ended
-        if one.kind in (tap.ENDED, tap.BROKEN):
-            ended.add(one.source)
-            flag = RST if one.kind == tap.BROKEN else FIN
-            yield Segment(one.source, one.target, flag | ACK)
-            if flag == FIN and one.target in ended:
-                yield Segment(one.target, one.source, ACK)
-        elif one.kind == tap.WROTE or (one.kind == tap.READ and not is_inside):
-            yield from data_segments(one.source, one.target, one.data)
-            if one.target in ended:  # a closed socket answers data with RST
-                yield Segment(one.target, one.source, RST)
+        if note.kind in (tap.ENDED, tap.BROKEN):
+            ended.add(note.source)
+            flag = RST if note.kind == tap.BROKEN else FIN
+            yield Segment(note.source, note.target, flag | ACK)
+            if flag == FIN and note.target in ended:
+                yield Segment(note.target, note.source, ACK)
+        elif note.kind == tap.WROTE or (note.kind == tap.READ and not is_inside):
+            yield from data_segments(note.source, note.target, note.data)
+            if note.target in ended:  # a closed socket answers data with RST
+                yield Segment(note.target, note.source, RST)
 
 
 # --- log entries, as ``tap.py`` writes them ---

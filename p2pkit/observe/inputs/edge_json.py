@@ -77,12 +77,12 @@ def _listed_edges(document: Mapping[str, Any]) -> list[Any] | None:
     return None
 
 
-def _with_listed_nodes(document: Mapping[str, Any], found: Edges) -> Edges:
+def _with_listed_nodes(document: Mapping[str, Any], edges: Edges) -> Edges:
     """Add the nodes under a key such as ``nodes``, if the document has one."""
     for key in NODE_LISTS:
         if key in document:
-            return _with_nodes(document[key], found)
-    return found
+            return _with_nodes(document[key], edges)
+    return edges
 
 
 def _parse_networkx_adjacency(nodes: Any, adjacency: list[Any]) -> Edges:
@@ -284,7 +284,7 @@ def _parse_adjacency(lists: Mapping[Any, Any], *, is_stated: bool) -> Edges:
     return edges_of("adjacency list", pairs, names)
 
 
-def _with_nodes(nodes: Any, found: Edges) -> Edges:
+def _with_nodes(nodes: Any, edges: Edges) -> Edges:
     """Add the declared nodes, and name all nodes by their labels if those differ."""
     nodes = _node_records(nodes)
     choices = [
@@ -293,15 +293,15 @@ def _with_nodes(nodes: Any, found: Edges) -> Edges:
         if all(key in node for node in nodes)
     ]
     for ids in (*choices, list(map(str, range(len(nodes))))):  # D3 links by position
-        if len(set(ids)) == len(nodes) and set(ids).issuperset(found.names):
+        if len(set(ids)) == len(nodes) and set(ids).issuperset(edges.names):
             break
     else:
-        unknown = sorted(set(found.names).difference(*choices[:1]))
+        unknown = sorted(set(edges.names).difference(*choices[:1]))
         reason = f"edges name {brief(unknown)}, but the nodes do not list them"
         raise FormatError(reason)
     names = labels_of(nodes) or next(iter(choices), ids)
     name = dict(zip(ids, names if len(set(names)) == len(ids) else ids, strict=True))
-    pairs = ((name[a], name[b]) for a, b in found.pairs)
+    pairs = ((name[a], name[b]) for a, b in edges.pairs)
     return edges_of("nodes and edges", pairs, name.values())
 
 

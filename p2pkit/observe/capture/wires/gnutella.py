@@ -38,8 +38,8 @@ def types(payload: ByteSlices) -> Types:
     Examples
     --------
     >>> ping = bytes(16) + bytes([0, 1, 0]) + bytes(4)
-    >>> found = types(ByteSlices.of([ping, b"GNUTELLA CONNECT/0.6"]))
-    >>> found.name(0), found.name(1)
+    >>> message_types = types(ByteSlices.of([ping, b"GNUTELLA CONNECT/0.6"]))
+    >>> message_types.name(0), message_types.name(1)
     ('Ping', 'Greeting')
     """
     message_types = Types.unknown(len(payload), dict.fromkeys((*KINDS.values(), OTHER)))

@@ -78,8 +78,8 @@ def types(payload: ByteSlices) -> Types:
 
     Examples
     --------
-    >>> one = bytes.fromhex("81a474797065a454656c6c")
-    >>> types(ByteSlices.of([one, b"spam"])).name(0)
+    >>> message = bytes.fromhex("81a474797065a454656c6c")
+    >>> types(ByteSlices.of([message, b"spam"])).name(0)
     'Tell'
     """
     offset, inside, length = _names(payload)
