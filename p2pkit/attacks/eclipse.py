@@ -58,7 +58,9 @@ class Eclipse(Sybil):
         by_id = {
             fellow.id: fellow for fellow in self.fellows if fellow.id != query.sender_id
         }
-        nodes = tuple(by_id[one] for one in k_closest(by_id, key, self.config.k))
+        nodes = tuple(
+            by_id[node_id] for node_id in k_closest(by_id, key, self.config.k)
+        )
         token = b"" if isinstance(query, m.FindNode) else TOKEN
         return m.Reply(query.tid, self.ctx.me.id, nodes=nodes, token=token)
 

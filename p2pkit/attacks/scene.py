@@ -70,9 +70,9 @@ def workload(stage: Stage) -> Script:
         readers[0].lookup(KEY),
         *(reader.get(KEY) for reader in readers),
     ]
-    found = values.count(PAGE)
-    text = f"{found} of {READS} reads of key {short(KEY)} found the value."
-    expect(found == READS or stage.memory.get("attacks"), text)
+    successes = values.count(PAGE)
+    text = f"{successes} of {READS} reads of key {short(KEY)} found the value."
+    expect(successes == READS or stage.memory.get("attacks"), text)
     return text
 
 
@@ -137,8 +137,8 @@ def set_defenses(
 
 def read(node: Actor) -> Script:
     """Read the value at one node, and follow its requests."""
-    found = yield node.get(KEY)
-    return f"{node} found {'the' if found == PAGE else 'no'} value under {short(KEY)}."
+    value = yield node.get(KEY)
+    return f"{node} found {'the' if value == PAGE else 'no'} value under {short(KEY)}."
 
 
 def _honest_nodes(stage: Stage) -> list[Actor]:
@@ -149,16 +149,16 @@ def _attackers(stage: Stage) -> list[Actor]:
     running = (
         seat for seat in stage.seats if seat.is_attacker and seat.state != "dead"
     )
-    return [stage[one.index] for one in running]
+    return [stage[seat.index] for seat in running]
 
 
 def _apply_defenses(stage: Stage) -> Script:
     """Give the defenses to the nodes that lack them, such as new or restarted ones."""
     wanted = stage.memory.get("defenses")
     defended = stage.memory.setdefault("defended", {})
-    honest = [one.index for one in _honest_nodes(stage)]
+    honest = [node.index for node in _honest_nodes(stage)]
     due = {index: (stage.seats[index].restarts, wanted) for index in honest}
-    due = {index: one for index, one in due.items() if defended.get(index) != one}
+    due = {index: setup for index, setup in due.items() if defended.get(index) != setup}
     if wanted and due:
         yield [stage[index].configure(**wanted) for index in due]
         defended.update(due)
@@ -197,7 +197,9 @@ def _accepted(overview: Overview) -> list[str]:
 
 def _combine(overview: Overview) -> dict[str, Look]:
     """Place the accepted nodes at the key, and the others around them by distance."""
-    routes = draw_lookup(overview, lambda one, key: (one ^ key) / 2**160, keys=1)
+    routes = draw_lookup(
+        overview, lambda node_id, key: (node_id ^ key) / 2**160, keys=1
+    )
     names = sorted(overview.ids, key=lambda name: overview.ids[name] ^ KEY)
     accepted = _accepted(overview)
     others = [name for name in names if name not in accepted]
@@ -208,13 +210,13 @@ def _combine(overview: Overview) -> dict[str, Look]:
         color = known[name].color
         is_close = rank < k
         radius = sqrt(0.5 + (rank - k) / len(known)) if not is_close else 0.33
-        at = rect(radius, rank * (2 * pi / k if is_close else GOLDEN_ANGLE))
+        point = rect(radius, rank * (2 * pi / k if is_close else GOLDEN_ANGLE))
         trails = routes[name].trails if name in routes else ()
         looks[name] = Look(
             color,
             badge=str(rank + 1) if is_close and color else "",
             values={HONEST: is_close and bool(color), "Sybils": is_close and not color},
-            position=(1.4 * at.real, at.imag),
+            position=(1.4 * point.real, point.imag),
             group=CLOSEST * is_close,
             trails=[trail._replace(label="") for trail in trails],
         )

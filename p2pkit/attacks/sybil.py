@@ -153,7 +153,7 @@ class Sybil(Kademlia):
     def conspire(self, fellows: Sequence[Contact]) -> None:
         """Receive the other attackers' contacts, without any message."""
         others = [fellow for fellow in fellows if fellow.id != self.ctx.me.id]
-        self.fellows = sorted(others, key=lambda one: one.id ^ self.plan.target)
+        self.fellows = sorted(others, key=lambda fellow: fellow.id ^ self.plan.target)
 
     def inspect(self) -> dict[str, Any]:
         """Return the node's state as plain data, with its role and message counts."""
@@ -173,4 +173,4 @@ def ground_id(host: str, target: int) -> int:
     rest = target & ((1 << free_bits) - 1)
     firsts = ((r, id_prefix(host, r) >> 32 - BEP42_BITS) for r in range(8))
     ids = (first << free_bits | rest & ~7 | r for r, first in firsts)
-    return min(ids, key=lambda one: one ^ target)
+    return min(ids, key=lambda node_id: node_id ^ target)

@@ -48,8 +48,8 @@ class Churn(Settings, frozen=True):
     downtime: Always | Memoryless | HeavyTail
 
     def __post_init__(self) -> None:
-        for one in self.session, self.downtime:
-            _require_duration(one, hasattr(one, "draw"))
+        for duration in self.session, self.downtime:
+            _require_duration(duration, hasattr(duration, "draw"))
 
     @property
     def alive(self) -> float:
@@ -103,8 +103,10 @@ class Turnover(Settings, frozen=True):
 
     def __post_init__(self) -> None:
         downtime = self.session if self.downtime is None else self.downtime
-        for one in self.session, downtime:
-            _require_duration(one, hasattr(one, "_residual") and one.mean_s < inf)
+        for duration in self.session, downtime:
+            _require_duration(
+                duration, hasattr(duration, "_residual") and duration.mean_s < inf
+            )
 
     def changes(
         self, rng: Rng, nodes: Iterable[int], until_s: float
@@ -267,14 +269,16 @@ class Measured(Settings, frozen=True):
             raise LocalProtocolError(reason + str(len(nodes)))
         place = dict(zip(self.names, nodes, strict=True))
         away = dict.fromkeys(place, 0.0)  # offline since this time
-        found = []
-        for name, began_s, ended_s in sorted(self.sessions, key=lambda one: one[1]):
+        changes = []
+        for name, began_s, ended_s in sorted(
+            self.sessions, key=lambda session: session[1]
+        ):
             if began_s > away[name]:
-                found.append(Change(away[name], place[name], KILL))
-                found.append(Change(began_s, place[name], RESTART))
+                changes.append(Change(away[name], place[name], KILL))
+                changes.append(Change(began_s, place[name], RESTART))
             away[name] = max(away[name], ended_s)
-        found += [Change(at_s, place[name], KILL) for name, at_s in away.items()]
-        yield from sorted(one for one in found if one.at_s < until_s)
+        changes += [Change(at_s, place[name], KILL) for name, at_s in away.items()]
+        yield from sorted(change for change in changes if change.at_s < until_s)
 
 
 __getattr__ = getattr_for(__name__)

@@ -198,7 +198,7 @@ class Verdict(msgspec.Struct, frozen=True, gc=False):
     corrupt: bool = False
 
     def _delayed(self, by_s: float) -> Verdict:
-        delays_s = tuple([delivery + by_s for delivery in self.deliveries])
+        delays_s = tuple([delay_s + by_s for delay_s in self.deliveries])
         return Verdict(delays_s, self.reason, self.corrupt)
 
 
@@ -317,9 +317,9 @@ class Link(msgspec.Struct, frozen=True, kw_only=True):
         if not (self.bandwidth is None or hasattr(self.bandwidth, "wait_s")):
             reason = f"bandwidth is a Bandwidth(rate), not {brief(self.bandwidth)}"
             raise LocalProtocolError(reason)
-        given: object = self.latency
-        if not isinstance(given, bool) and isinstance(given, Real):
-            msgspec.structs.force_setattr(self, "latency", Constant(float(given)))
+        latency: object = self.latency
+        if not isinstance(latency, bool) and isinstance(latency, Real):
+            msgspec.structs.force_setattr(self, "latency", Constant(float(latency)))
         if isinstance(self.latency, type) or not hasattr(self.latency, "sample"):
             reason = (
                 f"latency is seconds or a distribution, not {brief(self.latency)}: "

@@ -148,5 +148,7 @@ class Internet:
         """
         if nat := self._by_public_host.get(address[0]):
             inside = nat.home.inside
-            return next((one for one in inside if one[1] == address[1]), inside[0])
+            return next(
+                (private for private in inside if private[1] == address[1]), inside[0]
+            )
         return self._public.get(address[0], address)

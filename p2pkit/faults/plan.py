@@ -205,7 +205,9 @@ class Partition:
 
     def __init__(self, groups: Iterable[Iterable[Address]]) -> None:
         self.groups = tuple(map(_require_addresses, groups))
-        self._group = {at: n for n, group in enumerate(self.groups) for at in group}
+        self._group = {
+            address: n for n, group in enumerate(self.groups) for address in group
+        }
 
     def judge(self, packet: Packet, rng: Chance) -> Verdict | None:
         """Drop packets between different groups."""
@@ -407,10 +409,14 @@ def _address_set(addresses: Addresses) -> AddressSet:
 
 
 def _require_addresses(addresses: Iterable[Address]) -> frozenset[Address]:
-    found: frozenset[Any] = frozenset(addresses)
-    wrong = [x for x in found if not (isinstance(x, tuple) and isinstance(x[0], str))]
+    unique: frozenset[Any] = frozenset(addresses)
+    wrong = [
+        address
+        for address in unique
+        if not (isinstance(address, tuple) and isinstance(address[0], str))
+    ]
     validate(not wrong, "a rule takes a list such as [cluster[0].address]", wrong)
-    return found
+    return unique
 
 
 def _require_rule(rule: Rule) -> Rule:

@@ -128,9 +128,9 @@ class DatagramNode(NetNode):
         sent = self._counters.sent.values()
         received = self._counters.received.values()
         return WireCount(
-            sent=sum(one.messages for one in sent) + self._extra_sent,
-            sent_bytes=sum(one.payload_bytes for one in sent) + self._extra_bytes,
-            received=sum(one.messages for one in received) + self._undecoded,
+            sent=sum(tally.messages for tally in sent) + self._extra_sent,
+            sent_bytes=sum(tally.payload_bytes for tally in sent) + self._extra_bytes,
+            received=sum(tally.messages for tally in received) + self._undecoded,
             socket_drops=self.counters.dropped.get("receive buffer full", 0),
             waiting=count_unread(self.sock),
             is_there=self.state is not NodeState.DEAD,

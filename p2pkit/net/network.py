@@ -363,7 +363,9 @@ class Network:
         self.wheel.sweep()
         if not self.captures and self.wire_tap is None:
             used = {stream.local for stream in self.streams}
-            self.ends = {at: name for at, name in self.ends.items() if at in used}
+            self.ends = {
+                address: name for address, name in self.ends.items() if address in used
+            }
         gc.collect()  # a node and its protocol form a reference cycle
 
 

@@ -214,7 +214,11 @@ class TimerWheel:
         self._buckets = {
             tick: kept
             for tick, bucket in self._buckets.items()
-            if (kept := [one for one in bucket if not is_canceled(one[0])])
+            if (
+                kept := [
+                    scheduled for scheduled in bucket if not is_canceled(scheduled[0])
+                ]
+            )
         }
         self._ticks = sorted(self._buckets)
         self._size = sum(map(len, self._buckets.values()))
@@ -442,10 +446,10 @@ class WireCount(msgspec.Struct):
     def _combine(
         self, other: WireCount, do: Callable[[int, int], int], is_there: bool
     ) -> WireCount:
-        found = WireCount(is_there=is_there)
+        combined = WireCount(is_there=is_there)
         for name in self.__struct_fields__[:-1]:  # all but the last are numbers
-            setattr(found, name, do(getattr(self, name), getattr(other, name)))
-        return found
+            setattr(combined, name, do(getattr(self, name), getattr(other, name)))
+        return combined
 
 
 class StreamTotals(msgspec.Struct):
@@ -470,15 +474,15 @@ def count_unread(sock: socket.socket) -> int:
         return 0  # the buffer is empty
     sock.setsockopt(socket.SOL_SOCKET, SO_PEEK_OFF, 0)  # each peek advances by one
     byte = bytearray(1)
-    found = 0
+    unread = 0
     try:
         with contextlib.suppress(BlockingIOError):
-            while found < MAX_UNREAD:
+            while unread < MAX_UNREAD:
                 sock.recv_into(byte, 1, socket.MSG_PEEK | socket.MSG_TRUNC)
-                found += 1
+                unread += 1
     finally:
         sock.setsockopt(socket.SOL_SOCKET, SO_PEEK_OFF, -1)
-    return found
+    return unread
 
 
 def stream_bytes(sock: socket.socket, request: int) -> int:

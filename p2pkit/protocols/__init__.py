@@ -23,22 +23,24 @@ _UNREGISTERED = (
 
 def _export_targets(*, installed: bool) -> Iterator[list[str]]:
     """Yield the module and the class of each export, the cheapest to find first."""
-    for one in (*BUILT_IN.values(), *_UNREGISTERED):
-        yield f"{__name__}.{one}".split(":")
-    for one in bundled_targets().values():
-        if not one.startswith("p2pkit.textbook"):  # it has the same class names
-            yield one.split(":")
+    for target in (*BUILT_IN.values(), *_UNREGISTERED):
+        yield f"{__name__}.{target}".split(":")
+    for target in bundled_targets().values():
+        if not target.startswith("p2pkit.textbook"):  # it has the same class names
+            yield target.split(":")
     if installed:
         others = _addons.installed(_addons.PROTOCOLS).values()
-        yield from (one.split(":") for some in others for one in some if ":" in one)
+        yield from (
+            target.split(":") for some in others for target in some if ":" in target
+        )
 
 
 def _find_export(name: str) -> Any:
     if name == "__all__":
         kinds = [kind for _, kind in _export_targets(installed=False)]
         configs = [f"{kind}Config" for kind in kinds]
-        found = filter(_exists, {*kinds, *configs, *moved_names(__name__)})
-        return sorted([*found, "PROTOCOLS", "describe", "named"])
+        exports = filter(_exists, {*kinds, *configs, *moved_names(__name__)})
+        return sorted([*exports, "PROTOCOLS", "describe", "named"])
     if name[:1].isupper():
         for module, kind in _export_targets(installed=True):
             if name in (kind, f"{kind}Config") and hasattr(import_module(module), name):

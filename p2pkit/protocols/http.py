@@ -88,10 +88,10 @@ class HttpCodec:
         )
         if _header_value(headers, "transfer-encoding"):
             raise RemoteProtocolError("body without a length")
-        if found := _REQUEST.fullmatch(first):
-            return Request(found[1], found[2], body, headers)
-        if found := _STATUS.fullmatch(first):
-            return Response(int(found[1]), body, headers)
+        if match := _REQUEST.fullmatch(first):
+            return Request(match[1], match[2], body, headers)
+        if match := _STATUS.fullmatch(first):
+            return Response(int(match[1]), body, headers)
         raise RemoteProtocolError("not HTTP")
 
 
@@ -103,7 +103,7 @@ class HttpFraming(Framing):
 
     def split(self, buffer: bytearray) -> list[bytes]:
         """Remove and return the complete messages at the front of `buffer`."""
-        found: list[bytes] = []
+        frames: list[bytes] = []
         while (head := buffer.find(b"\r\n\r\n", 0, MAX_HEAD_BYTES)) >= 0:
             length = _LENGTH.search(buffer[:head])
             end = head + 4 + (int(length[1]) if length else 0)
@@ -111,13 +111,13 @@ class HttpFraming(Framing):
                 reason = f"{end} bytes were announced, and {self.max_bytes} are taken"
                 raise FrameTooLarge(reason)
             if end > len(buffer):
-                return found
-            found.append(bytes(buffer[:end]))
+                return frames
+            frames.append(bytes(buffer[:end]))
             del buffer[:end]
         if len(buffer) > MAX_HEAD_BYTES:
             reason = f"the headers have not ended after {MAX_HEAD_BYTES} bytes"
             raise FrameTooLarge(reason)
-        return found
+        return frames
 
 
 def read_range(text: str, size: int) -> tuple[int, int] | None:
@@ -132,10 +132,10 @@ def read_range(text: str, size: int) -> tuple[int, int] | None:
     >>> read_range("bytes=10-", 10) is None
     True
     """
-    found = _RANGE.fullmatch(text.strip())
-    if found is None or found.groups() == ("", ""):
+    match = _RANGE.fullmatch(text.strip())
+    if match is None or match.groups() == ("", ""):
         return 0, size
-    first, last = found.groups()
+    first, last = match.groups()
     if not first:
         count = min(int(last), size)
         return (size - count, size) if count else None

@@ -38,7 +38,7 @@ Distance = Callable[[int, int], float]
 
 
 def _nearest_known(node: Any, key: int, distance: Distance) -> float:
-    return min((distance(one.to.id, key) for one in node.neighbors()), default=0.0)
+    return min((distance(edge.to.id, key) for edge in node.neighbors()), default=0.0)
 
 
 def put_then_get_from_afar(stage: Stage, distance: Distance) -> Script:
@@ -49,10 +49,10 @@ def put_then_get_from_afar(stage: Stage, distance: Distance) -> Script:
     yield 0.5
     far = [node for node in stage.alive if distance(node.id, key) >= 0.5]
     some = [stage.pick(far or None) for _ in range(READER_CHOICES)]
-    gaps = yield [one.apply(_nearest_known, key, distance) for one in some]
+    gaps = yield [node.apply(_nearest_known, key, distance) for node in some]
     reader = some[gaps.index(max(gaps))]
-    found = yield reader.get(key)
-    expect(found == value.encode(), f"{reader} did not find {value!r}")
+    fetched = yield reader.get(key)
+    expect(fetched == value.encode(), f"{reader} did not find {value!r}")
     return f"{writer} stored {value!r} and {reader} found it."
 
 
@@ -63,15 +63,19 @@ def recent_keys(items: dict[int, Any]) -> tuple[int, ...]:
 
 def _route(done: Finished, distance: Distance) -> list[Step]:
     """Return the chain of referrals to the closest peer that answered."""
-    answered = [one for one in done.steps if one.outcome == "answered"]
+    answered = [request for request in done.steps if request.outcome == "answered"]
     step: Step | None = min(
-        answered, key=lambda one: distance(one.peer, done.target), default=None
+        answered, key=lambda request: distance(request.peer, done.target), default=None
     )
     route: list[Step] = []
     while step is not None:
         route.insert(0, step)
-        earlier = [x for x in answered if x.hop < step.hop and step.peer in x.returned]
-        step = max(earlier, key=lambda one: one.hop, default=None)
+        earlier = [
+            request
+            for request in answered
+            if request.hop < step.hop and step.peer in request.returned
+        ]
+        step = max(earlier, key=lambda request: request.hop, default=None)
     return route
 
 
@@ -95,9 +99,9 @@ def _latest_lookups(
     """Return the node and the event of the latest lookups by key, latest first."""
     latest: dict[int, tuple[str, Finished]] = {}
     for record in reversed(overview.records):
-        one = record.event
-        if isinstance(one, Finished) and one.verb in verbs and one.steps:
-            latest.setdefault(one.target, (record.node, one))
+        event = record.event
+        if isinstance(event, Finished) and event.verb in verbs and event.steps:
+            latest.setdefault(event.target, (record.node, event))
             if len(latest) == keys:
                 break
     return latest

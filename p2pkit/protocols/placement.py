@@ -22,6 +22,6 @@ def line_up(overview: Overview, line_of: Callable[[Look], Line]) -> dict[str, Lo
     for (x, y, end_x, end_y), names in lines.items():
         for rank, name in enumerate(names):
             share = (rank + 0.5) / len(names)
-            at = x + share * (end_x - x), y + share * (end_y - y)
-            looks[name] = looks[name]._replace(position=at)
+            position = x + share * (end_x - x), y + share * (end_y - y)
+            looks[name] = looks[name]._replace(position=position)
     return looks

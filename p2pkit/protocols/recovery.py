@@ -29,7 +29,7 @@ Recovery = Callable[[Sequence[bytes]], Iterator[RestoreCall | str]]
 
 def recovery_of(protocol: type) -> Recovery | None:
     """Return the recovery function for a protocol's saved disks, or None."""
-    saver = next((one for one in protocol.__mro__ if "save" in vars(one)), protocol)
+    saver = next((base for base in protocol.__mro__ if "save" in vars(base)), protocol)
     owner, description = find_description(saver)
-    found: Recovery | None = load(description.recovery, "the recovery")
-    return found if owner is saver else None
+    recovery: Recovery | None = load(description.recovery, "the recovery")
+    return recovery if owner is saver else None

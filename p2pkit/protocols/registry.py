@@ -57,14 +57,14 @@ FILE_AND_CLASS = re.compile(r"(.+\.py)(?::(\w*))?")
 
 def bundled_targets() -> dict[str, str]:
     """Return ``module:Class`` by name for built-in and bundled add-on protocols."""
-    kit = {name: f"{PACKAGE}.{one}" for name, one in BUILT_IN.items()}
+    kit = {name: f"{PACKAGE}.{target}" for name, target in BUILT_IN.items()}
     return dict(sorted((kit | _addons.bundled_targets(_addons.PROTOCOLS)).items()))
 
 
 @cache
 def protocol_packages() -> tuple[str, ...]:
     """Return the packages of p2pkit that hold a registered protocol."""
-    packages = (one.partition(":")[0] for one in bundled_targets().values())
+    packages = (target.partition(":")[0] for target in bundled_targets().values())
     return tuple(dict.fromkeys(packages))
 
 
@@ -85,8 +85,8 @@ class Registry(Mapping[str, type[Any]]):
     def __getitem__(self, name: str) -> type[Any]:
         if name in BUILT_IN:
             return require_protocol(resolve_name(f"{PACKAGE}.{BUILT_IN[name]}"), name)
-        found = _addons.load(_addons.PROTOCOLS, name)
-        return require_protocol(found, f"what is registered as {name!r}")
+        loaded = _addons.load(_addons.PROTOCOLS, name)
+        return require_protocol(loaded, f"what is registered as {name!r}")
 
     def __contains__(self, name: object) -> bool:
         return name in BUILT_IN or name in bundled_targets() or name in list(self)
@@ -141,7 +141,7 @@ def canonical_name(name: str) -> str:
     """
     if name in PROTOCOLS:
         return name
-    known = {_normalize(protocol): protocol for protocol in reversed(list(PROTOCOLS))}
+    known = {_normalize(name): name for name in reversed(list(PROTOCOLS))}
     if _normalize(name) in known:
         return known[_normalize(name)]
     near = difflib.get_close_matches(_normalize(name), known, 1)
@@ -166,11 +166,15 @@ def find(name: str) -> tuple[str, type[Any]]:
     module = _import_file(Path(file).expanduser())
     if kind and hasattr(module, kind):
         return kind, require_protocol(getattr(module, kind), name)
-    found = filter(_is_protocol, vars(module).values())
-    own = [one.__name__ for one in found if one.__module__ == module.__name__]
+    classes = filter(_is_protocol, vars(module).values())
+    own = [
+        protocol.__name__
+        for protocol in classes
+        if protocol.__module__ == module.__name__
+    ]
     if not kind and len(own) == 1:
         return own[0], getattr(module, own[0])
-    choices = " or ".join(f"{file}:{one}" for one in own)
+    choices = " or ".join(f"{file}:{class_name}" for class_name in own)
     problem = f"{file} has no class {kind}" if kind else f"name a class of {file}"
     remedy = f"write {choices}" if own else "it defines no Protocol with a codec"
     reason = f"{problem}: {remedy}"
@@ -219,19 +223,19 @@ def named(name: str) -> type[Any] | None:
     if not module:
         if name in PROTOCOLS:
             return PROTOCOLS[name]
-        found = getattr(sys.modules[PACKAGE], kind, None) if kind else None
-        return found if isinstance(found, type) else None
+        protocol = getattr(sys.modules[PACKAGE], kind, None) if kind else None
+        return protocol if isinstance(protocol, type) else None
     package = _registered_package(resolve(module))
     if package is not None:  # the class may have moved within its package
-        found = getattr(import_module(package), kind, None)
-        if found is None and module.endswith(".description"):  # a scene's own class
-            found = getattr(import_module(f"{package}.description"), kind, None)
-        return found if isinstance(found, type) else None
-    for one, (target, *_) in _addons.installed(_addons.PROTOCOLS).items():
+        protocol = getattr(import_module(package), kind, None)
+        if protocol is None and module.endswith(".description"):  # a scene's own class
+            protocol = getattr(import_module(f"{package}.description"), kind, None)
+        return protocol if isinstance(protocol, type) else None
+    for addon, (target, *_) in _addons.installed(_addons.PROTOCOLS).items():
         if re.split("[.:]", target)[0] == module.partition(".")[0]:
-            found = PROTOCOLS[one]
-            if (found.__module__, found.__name__) == (module, kind):
-                return found
+            protocol = PROTOCOLS[addon]
+            if (protocol.__module__, protocol.__name__) == (module, kind):
+                return protocol
     return None
 
 
@@ -280,10 +284,10 @@ def describe(kind: type[Any]) -> Description:
     >>> describe(PROTOCOLS["kademlia"]).title
     'Kademlia'
     """
-    owner, found = find_description(kind)
-    title = found.title if owner is kind else ""
+    owner, description = find_description(kind)
+    title = description.title if owner is kind else ""
     first_line = inspect.cleandoc(kind.__doc__ or "").partition("\n")[0]
-    summary = found.summary or first_line
+    summary = description.summary or first_line
     listing = listing_of(kind)
     if listing is not None and kind is not listing.protocol_class:
         # A copy may have been edited, so what is said of the listing may be false.
@@ -291,11 +295,12 @@ def describe(kind: type[Any]) -> Description:
         title = "" if title == published.title else title
         if summary == published.summary:
             summary = f"In the listing, {summary[0].lower()}{summary[1:]}"
-        if found.hints == published.hints:
-            found = replace(
-                found, hints=[f"With the listing: {x}" for x in found.hints]
+        if description.hints == published.hints:
+            description = replace(
+                description,
+                hints=[f"With the listing: {hint}" for hint in description.hints],
             )
-    return replace(found, title=title or kind.__name__, summary=summary)
+    return replace(description, title=title or kind.__name__, summary=summary)
 
 
 def codec_declaration(kind: type[Any], field: Literal["wire", "layers"]) -> Any:
@@ -307,8 +312,8 @@ def codec_declaration(kind: type[Any], field: Literal["wire", "layers"]) -> Any:
     # A derived codec may name types differently, but its bytes have the same layers.
     codecs = codec.__mro__ if field == "layers" else (codec,)
     candidates = [find_description(kind)]
-    for one in codecs:
-        candidates += descriptions_in(one.__module__).items()
+    for codec_class in codecs:
+        candidates += descriptions_in(codec_class.__module__).items()
     for owner, description in candidates:
         value = getattr(description, field)
         if value is not None and type(getattr(owner, "codec", None)) in codecs:

@@ -98,7 +98,9 @@ class Rejoiner:
         """
         self._is_stopped = False
         known = dict.fromkeys([*contacts, *self.contacts])
-        self.contacts = [one for one in known if one != self.ctx.me.address][:MAX_LOST]
+        self.contacts = [peer for peer in known if peer != self.ctx.me.address][
+            :MAX_LOST
+        ]
         for peer in saved:
             self.on_lost(peer)
 
@@ -107,7 +109,7 @@ class Rejoiner:
         if not self.is_on or self._is_stopped or peer == self.ctx.me.address:
             return
         if peer not in self.lost:
-            others = [one for one in self.lost if one not in self.contacts]
+            others = [other for other in self.lost if other not in self.contacts]
             if len(others) >= self.limit and peer not in self.contacts:
                 # Not the oldest: churn on our side of a long partition would evict
                 # every peer of the other side.
@@ -129,14 +131,14 @@ class Rejoiner:
 
     def retry(self) -> None:
         """Try the lost peer that has waited longest, if there is one."""
-        found = self.neighbors() if self.lost else ()
+        neighbors = self.neighbors() if self.lost else ()
         if self.lost and self._contacts_in:
-            self._contacts_in = self._contacts_in - 1 if found else 0
+            self._contacts_in = self._contacts_in - 1 if neighbors else 0
             if not self._contacts_in:
                 self.lost += [
                     contact for contact in self.contacts if contact not in self.lost
                 ]
-        self.lost = [one for one in self.lost if one not in found]
+        self.lost = [peer for peer in self.lost if peer not in neighbors]
         if self.lost:
             self.lost.append(self.lost.pop(0))
             self.attempt(self.lost[-1])

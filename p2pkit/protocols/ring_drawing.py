@@ -30,9 +30,9 @@ def draw_split_ring(overview: Overview, looks: dict[str, Look]) -> dict[str, Loo
         radius = unit * size
         label = f"ring {number}: {len(ring)} nodes"
         for rank, name in enumerate(ring):
-            at = left + radius + rect(radius, 2 * pi * rank / len(ring) - pi / 2)
+            point = left + radius + rect(radius, 2 * pi * rank / len(ring) - pi / 2)
             placed[name] = whole[name]._replace(
-                position=(at.real, at.imag), group=label
+                position=(point.real, point.imag), group=label
             )
         left += 2 * radius + GAP
     others = [name for name in whole if name not in placed]

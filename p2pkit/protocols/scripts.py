@@ -68,11 +68,11 @@ def publish_rumor(node: Actor, text: str, rumor: bytes) -> Script:
     yield node.publish(text.encode())
 
     def is_over() -> Script:
-        states = yield [one.inspect() for one in stage.alive]
+        states = yield [peer.inspect() for peer in stage.alive]
         return not any(rumor in state["hot"] for state in states)
 
     yield from stage.until(is_over, f"the rumor {text!r} to die out", 60)
-    knows = yield [one.knows(rumor) for one in stage.alive]
+    knows = yield [peer.knows(rumor) for peer in stage.alive]
     expect(sum(knows) > 1, f"the rumor {text!r} reached no other node")
     return f"{node} started {text!r}; it reached {sum(knows)} of {len(knows)} nodes."
 
@@ -155,8 +155,8 @@ def describe_hits(
 ) -> str:
     """Return a search's outcome; `label` says so if it did not wait for all hits."""
     owners = ", ".join(sorted({node.stage.name_of(hit.address) for hit in hits}))
-    found = f"{label} from {owners}" if hits else "hits from no node"
-    return f"{node} searched for {words!r}: {found}."
+    outcome = f"{label} from {owners}" if hits else "hits from no node"
+    return f"{node} searched for {words!r}: {outcome}."
 
 
 def share_songs(nodes: Sequence[Actor]) -> Script:
@@ -176,8 +176,8 @@ def await_agreement(
 
     def results() -> Script:
         nodes = stage.alive if near is None else stage.side_of(near)
-        first, *others = yield [read(one) for one in nodes or stage.alive]
-        return [first] if all(one == first for one in others) else None
+        first, *others = yield [read(node) for node in nodes or stage.alive]
+        return [first] if all(other == first for other in others) else None
 
     (result,) = yield from stage.until(results, f"the replicas to agree on {what}")
     return result
@@ -197,4 +197,4 @@ def require_between(name: str, value: float, least: float, most: float) -> None:
 
 def star(nodes: int) -> list[tuple[int, int]]:
     """Return the topology in which every node is linked to the first."""
-    return [(0, one) for one in range(1, nodes)]
+    return [(0, leaf) for leaf in range(1, nodes)]

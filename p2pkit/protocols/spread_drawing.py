@@ -29,8 +29,14 @@ def is_named(event: Event, name: str) -> bool:
 
 def latest_spread(overview: Overview) -> dict[str, Heard]:
     """Return how the item that was started last reached each node, by name."""
-    records = sorted(overview.records, key=lambda one: one.at_s)  # hosts send batches
-    heard = [(x.node, x.event) for x in records if isinstance(x.event, Heard)]
+    records = sorted(
+        overview.records, key=lambda record: record.at_s
+    )  # hosts send batches
+    heard = [
+        (record.node, record.event)
+        for record in records
+        if isinstance(record.event, Heard)
+    ]
     # A key may be written again, and a publisher that does not subscribe has no event.
     firsts = {event.what: i for i, (_, event) in reversed(list(enumerate(heard)))}
     starts = [i for i in firsts.values() if getattr(heard[i][1], "topic", "")]

@@ -43,11 +43,11 @@ class Content:
     @property
     def shared(self) -> dict[int, tuple[str, ...]]:
         """The file names that each node shares; free riders are omitted."""
-        found: dict[int, list[str]] = {}
+        names_by_node: dict[int, list[str]] = {}
         for name, holders in zip(self.names, self.holders, strict=True):
             for node in holders:
-                found.setdefault(node, []).append(name)
-        return {node: tuple(found[node]) for node in sorted(found)}
+                names_by_node.setdefault(node, []).append(name)
+        return {node: tuple(names_by_node[node]) for node in sorted(names_by_node)}
 
     def who_has(self, name: str) -> tuple[int, ...]:
         """Return the nodes that hold a copy: the ground truth for a search."""
@@ -59,7 +59,9 @@ class Content:
         Files that every node holds are never requested.
         """
         rng = random.Random(f"{seed}/queries")
-        open_ = [i for i, one in enumerate(self.holders) if len(one) < self.nodes]
+        open_ = [
+            i for i, holders in enumerate(self.holders) if len(holders) < self.nodes
+        ]
         weights = list(accumulate(self.popularity[i] for i in open_))
         for _ in range(count if open_ else 0):
             file = rng.choices(open_, cum_weights=weights)[0]
@@ -173,7 +175,7 @@ def place(
         message = f"{max(copies)} copies of one file need as many nodes that share, "
         message += f"and there are {len(sharers)}"
         raise ValueError(message)
-    holders = tuple(tuple(sorted(rng.sample(sharers, copy))) for copy in copies)
+    holders = tuple(tuple(sorted(rng.sample(sharers, count))) for count in copies)
     names = tuple(f"{label} {file_name(i)}".strip() for i in range(len(copies)))
     return Content(names, tuple(popularity), holders, nodes)
 
@@ -240,6 +242,6 @@ def _round_shares(shares: Sequence[float], budget: int, most: int) -> tuple[int,
     copies = [int(share) for share in shares]
     missing = budget - sum(copies)
     by_rest = sorted(range(len(shares)), key=lambda i: copies[i] - shares[i])
-    for i in [one for one in by_rest if copies[one] < most][:missing]:
+    for i in [file for file in by_rest if copies[file] < most][:missing]:
         copies[i] += 1
     return tuple(copies)

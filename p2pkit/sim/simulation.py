@@ -394,12 +394,12 @@ class Scheduler:
     def next_s(self) -> float:
         """When the next timer or delivery is due; infinite if there is none."""
         first = [*self._heap[:1], *itertools.islice(self._fifo, 1)]
-        return min((one[0] for one in first), default=float("inf"))
+        return min((entry[0] for entry in first), default=float("inf"))
 
     def deliveries(self) -> list[Entry]:
         """Return the messages that have not arrived yet, in order of arrival."""
         waiting = itertools.chain(self._fifo, self._heap)
-        return sorted(one for one in waiting if one[4] is not None)
+        return sorted(entry for entry in waiting if entry[4] is not None)
 
     def withdraw(self, entry: Entry, reason: str = "") -> None:
         """Remove a queued message; with a `reason`, its sender counts it as lost."""

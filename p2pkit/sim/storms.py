@@ -60,7 +60,9 @@ class StormGuard:
 def _describe_cause(simulation: Simulation, limit: int) -> str:
     sent = Counter[str]()
     for node in simulation.nodes.values():
-        sent.update({kind: one.messages for kind, one in node.counters.sent.items()})
+        sent.update(
+            {kind: tally.messages for kind, tally in node.counters.sent.items()}
+        )
     causes = [
         f"Nodes sent {messages:,} {kind} messages: check that forwarding stops."
         for kind, messages in sent.most_common(1)

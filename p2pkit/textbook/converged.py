@@ -28,6 +28,6 @@ def fill_ring(nodes: Sequence[Chord]) -> None:
     ids = [node.ctx.me.id for node in nodes]
     for index, node in enumerate(nodes):
         following = range(index + 1, index + 1 + node.config.successors)
-        node.successors[:] = [contacts[one % len(nodes)] for one in following]
+        node.successors[:] = [contacts[rank % len(nodes)] for rank in following]
         node.predecessor = contacts[index - 1]
         node.fingers[:] = finger_table(ids, contacts, ids[index], len(node.fingers))

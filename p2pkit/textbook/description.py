@@ -67,8 +67,8 @@ MAX_LARGE_NODES = 16
 def lookup(node: Actor, word: str = "hello") -> Script:
     """Find the nodes that are responsible for the hash of a word."""
     key = hash_of(word.encode())
-    found = yield node.lookup(key)
-    contacts = [found] if isinstance(found, Contact) else found[:3]
+    responsible = yield node.lookup(key)
+    contacts = [responsible] if isinstance(responsible, Contact) else responsible[:3]
     names = (
         ", ".join(node.stage.name_of(contact.address) for contact in contacts)
         or "no node"
@@ -181,7 +181,7 @@ def _kademlia_tables(node: Kademlia) -> Iterator[PanelTable]:
             len(node.buckets) - 1 - index,
             index,
             list(bucket),
-            [one for one in bucket if one in node.stale],
+            [contact for contact in bucket if contact in node.stale],
         )
         for index, bucket in enumerate(node.buckets)
         if bucket
@@ -235,7 +235,9 @@ def _clockwise(node_id: int, key: int) -> float:
 def _others(node: Chord, contacts: list[Contact | None]) -> list[Contact]:
     """Return each peer once; in a small ring, the lists wrap around to the node."""
     me = node.ctx.me
-    peers = (one for one in dict.fromkeys(contacts) if one is not None and one != me)
+    peers = (
+        peer for peer in dict.fromkeys(contacts) if peer is not None and peer != me
+    )
     return [Contact(int(peer.id), peer.address) for peer in peers]
 
 
@@ -384,12 +386,12 @@ def _search_for_a_song(stage: Stage, limit: int, label: str) -> Script:
 
 
 def _search_state(node: Flooding) -> dict[str, Any]:
-    links = [format_address(link) for link in sorted(node.links)]
+    links = [format_address(peer) for peer in sorted(node.links)]
     return {"files": list(node.files), "links": links}
 
 
 def _search_tables(node: Flooding) -> Iterator[PanelTable]:
-    links = [Peer(link) for link in sorted(node.links)]
+    links = [Peer(peer) for peer in sorted(node.links)]
     yield PanelTable("Links", ("peers",), [(links,)])
     files = ((name, len(data)) for name, data in node.files.items())
     yield PanelTable("Shared files", ("name", "bytes"), files)

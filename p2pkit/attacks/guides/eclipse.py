@@ -46,7 +46,7 @@ def _holds(node: Kademlia) -> bool:
 
 
 def _closest_contact(node: Kademlia) -> int | None:
-    return next((int(one.id) for one in node.peers.table.closest(KEY, 1)), None)
+    return next((int(contact.id) for contact in node.peers.table.closest(KEY, 1)), None)
 
 
 def _distance_text(node_id: int) -> str:
@@ -65,7 +65,7 @@ class _EclipseStory:
         self.stage = stage
         self.sent = sent
         honest = (stage[seat.index] for seat in stage.seats if not seat.is_attacker)
-        self.honest = sorted(honest, key=lambda one: one.id ^ KEY)
+        self.honest = sorted(honest, key=lambda node: node.id ^ KEY)
         live = [node for node in self.honest if node.is_alive]
         self.reader = (live or self.honest)[-1]
         self.publisher = self.honest[-2]
@@ -74,10 +74,10 @@ class _EclipseStory:
 
     @property
     def sybils(self) -> list[Actor]:
-        found = (
+        attackers = (
             self.stage[seat.index] for seat in self.stage.seats if seat.is_attacker
         )
-        return sorted(found, key=lambda one: one.id ^ KEY)
+        return sorted(attackers, key=lambda sybil: sybil.id ^ KEY)
 
     def look(self, node: Actor, color: str, position: tuple[float, float]) -> Look:
         name = node.name
@@ -125,14 +125,18 @@ class _EclipseStory:
     def exchange(self, node: Actor, kind: type[m.Query], start: int) -> Lookup:
         """Return a node's requests of a kind since `start`, and the replies."""
         sent = self.sent[start:]
-        ours = (x for x in sent if x.source == node.name and type(x.message) is kind)
-        requests = {(one.target, one.message.tid): one for one in ours}
+        ours = (
+            packet
+            for packet in sent
+            if packet.source == node.name and type(packet.message) is kind
+        )
+        requests = {(request.target, request.message.tid): request for request in ours}
         replies = [
-            one
-            for one in sent
-            if isinstance(one.message, m.Reply)
-            and one.target == node.name
-            and (one.source, one.message.tid) in requests
+            packet
+            for packet in sent
+            if isinstance(packet.message, m.Reply)
+            and packet.target == node.name
+            and (packet.source, packet.message.tid) in requests
         ]
         return list(requests.values()), replies
 
@@ -146,7 +150,7 @@ class _EclipseStory:
         return list(by_target.values()), list({x.source: x for x in replies}.values())
 
     def read(self) -> Script:
-        """Tell a read, and return whether it has found the value."""
+        """Narrate a read, and return whether it found the value."""
         closest = yield self.reader.apply(_closest_contact)
         start = len(self.sent)
         is_found = (yield self.reader.get(KEY)) == PAGE
@@ -167,13 +171,13 @@ class _EclipseStory:
             reply = replies[0] if replies else None
             if reply and reply.source == first.target and not reply.message.item:
                 yield self.tell_referral(replies.pop(0))
-            asked = _names(list(dict.fromkeys(one.target for one in later)))
+            asked = _names(list(dict.fromkeys(request.target for request in later)))
             yield self.slide(f"Then {reader} asks {asked}.", later)
         if is_found:
-            if empty := [one for one in replies if not one.message.item]:
-                text = f"No value comes from {_names([x.source for x in empty])}."
+            if empty := [miss for miss in replies if not miss.message.item]:
+                text = f"No value comes from {_names([miss.source for miss in empty])}."
                 yield self.slide(text, empty, "no value")
-            last = next(one for one in replies if one.message.item)
+            last = next(response for response in replies if response.message.item)
             text = (
                 f"{last.source} returns the value, so the read succeeds, and ends here."
             )
@@ -185,7 +189,7 @@ class _EclipseStory:
 
     def tell_referral(self, reply: Sent) -> Slide:
         named = _names(
-            [self.stage.name_of(one.id) for one in reply.message.nodes or ()]
+            [self.stage.name_of(contact.id) for contact in reply.message.nodes or ()]
         )
         text = f"{reply.source} returns no value, and names {named}."
         return self.slide(text, [reply], "no value")
@@ -208,8 +212,11 @@ class _EclipseStory:
 
     def is_captured(self) -> Script:
         sybils = [sybil.name for sybil in self.sybils]
-        found = yield [one.lookup(KEY) for one in (self.reader, self.publisher)]
-        return all([self.stage.name_of(x.id) for x in one] == sybils for one in found)
+        lookups = yield [node.lookup(KEY) for node in (self.reader, self.publisher)]
+        return all(
+            [self.stage.name_of(contact.id) for contact in closest] == sybils
+            for closest in lookups
+        )
 
     def attack(self) -> Script:
         self.accepted = []

@@ -84,8 +84,10 @@ class _ReflectionStory:
         self, text: str, messages: Sequence[Sent] = (), earlier: Sequence[Sent] = ()
     ) -> Slide:
         shown = [*earlier, *messages]
-        spent = _total([one for one in shown if one.source == self.attacker.name])
-        hit = _total([one for one in shown if one.target == self.victim.name])
+        spent = _total(
+            [packet for packet in shown if packet.source == self.attacker.name]
+        )
+        hit = _total([packet for packet in shown if packet.target == self.victim.name])
         looks = {}
         for server in self.servers:
             badge = "pings\nfirst" * (server.name in self.defended)
@@ -96,13 +98,15 @@ class _ReflectionStory:
         gets = f"gets\n{hit:,} B" if hit else VICTIM
         looks[self.attacker.name] = Look(ATTACKER, sends, position=(-1.0, 0.0))
         looks[self.victim.name] = Look(VICTIM, gets, position=(1.0, 0.0))
-        trails = [self.arrow(one) for one in earlier]
+        trails = [self.arrow(packet) for packet in earlier]
         return Slide(text, looks, trails, [*map(self.arrow, messages)], sent=shown)
 
     def find_defended(self) -> Script:
         alive = [server for server in self.servers if server.is_alive]
-        found = yield [node.apply(_validates) for node in alive]
-        self.defended = [x.name for x, is_on in zip(alive, found, strict=True) if is_on]
+        validates = yield [node.apply(_validates) for node in alive]
+        self.defended = [
+            server.name for server, is_on in zip(alive, validates, strict=True) if is_on
+        ]
 
     def arrow(self, sent: Sent) -> Trail:
         label = f"{sent.wire_bytes:,} B"
@@ -120,12 +124,12 @@ class _ReflectionStory:
         return m.Get(self.stage.rng.randbytes(4), known.id, False, KEY)
 
     def forge(self, servers: Sequence[Actor]) -> Script:
-        """Ask in the victim's name; return the requests, and what they caused."""
+        """Send requests as the victim; return them and the reflected messages."""
         start = len(self.sent)
         source = self.victim.address
         queries = [(server, self.query(server)) for server in servers]
-        yield [_Spoof(source, one.address, query) for one, query in queries]
-        requests = [self.as_sent(one, query) for one, query in queries]
+        yield [_Spoof(source, server.address, query) for server, query in queries]
+        requests = [self.as_sent(server, query) for server, query in queries]
         yield SETTLE_S
         arrived = [
             sent for sent in self.sent[start:] if sent.target == self.victim.name
@@ -240,9 +244,9 @@ def forge_requests(stage: Stage, sent: list[Sent]) -> Script:
     yield from story.find_defended()
     yield story.slide("Kill a DHT node and restart it, and it has lost the defense.")
     servers = [server for server in story.servers if server.is_alive]
-    for one in (story.attacker, story.victim):
-        if not one.is_alive:
-            yield story.slide(f"The attack needs {one}: click it to restart it.")
+    for node in (story.attacker, story.victim):
+        if not node.is_alive:
+            yield story.slide(f"The attack needs {node}: click it to restart it.")
             return
     if not servers:
         yield story.slide("No DHT node is running: click one to restart it.")

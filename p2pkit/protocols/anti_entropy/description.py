@@ -35,7 +35,9 @@ def put(node: Actor, key: str = "color", value: str = "blue") -> Script:
 
 def get(node: Actor, key: str = "color") -> Script:
     """Read a key from this node's replica."""
-    values = [one.decode(errors="replace") for one in (yield node.get(key.encode()))]
+    values = [
+        value.decode(errors="replace") for value in (yield node.get(key.encode()))
+    ]
     return f"{node} has {' and '.join(map(repr, values)) or 'no value'} for {key}."
 
 
@@ -47,7 +49,9 @@ def delete(node: Actor, key: str = "color") -> Script:
 
 
 def _converge(node: Actor, key: str) -> Script:
-    yield from await_agreement(node.stage, key, lambda one: one.get(key.encode()), node)
+    yield from await_agreement(
+        node.stage, key, lambda replica: replica.get(key.encode()), node
+    )
 
 
 def _look(node: AntiEntropy) -> Look:
@@ -56,12 +60,15 @@ def _look(node: AntiEntropy) -> Look:
 
 def _combine(overview: Overview) -> dict[str, Look]:
     """Call a key stale at a replica if another one has a later write of it."""
-    held = {name: one.data or {} for name, one in overview.looks.items()}
-    newest = dict(sorted(item for one in held.values() for item in one.items()))
+    held = {name: look.data or {} for name, look in overview.looks.items()}
+    newest = dict(sorted(item for writes in held.values() for item in writes.items()))
     spread = latest_spread(overview)
     looks = {}
     for name, times in held.items():
-        cells = [FRESH if times.get(key) == at else STALE for key, at in newest.items()]
+        cells = [
+            FRESH if times.get(key) == latest else STALE
+            for key, latest in newest.items()
+        ]
         trails = arrival(name, spread.get(name), "reconciled with a peer")
         color = STALE if STALE in cells else FRESH
         looks[name] = Look(color, cells=cells[:MAX_CELLS], trails=trails)

@@ -52,7 +52,7 @@ class AntiEntropy(Rounds):
 
     def get(self, key: bytes) -> tuple[bytes, ...]:
         """Return a key's values: none, one, or several concurrent siblings."""
-        values = (one.value for one in self.store.current.get(key, ()))
+        values = (version.value for version in self.store.current.get(key, ()))
         return tuple(value for value in values if value is not None)
 
     def sync(self) -> Operation[None]:

@@ -121,7 +121,7 @@ class Store:
         """Return the buckets whose checksums differ from a peer's."""
         mine = self.checksums()
         size = CHECKSUM_BYTES
-        spans = (slice(at, at + size) for at in range(0, len(mine), size))
+        spans = (slice(start, start + size) for start in range(0, len(mine), size))
         return [i for i, span in enumerate(spans) if mine[span] != sums[span]]
 
     def parts(self, bucket: int) -> Iterator[BucketClocks]:
@@ -255,10 +255,10 @@ class VersionVectors:
 
     def merge(self, old: Siblings, new: Version) -> Siblings:
         """Keep the versions that no other version dominates."""
-        if any(not self.has_newer(new.clock, one.clock) for one in old):
+        if any(not self.has_newer(new.clock, sibling.clock) for sibling in old):
             return old
-        kept = [one for one in old if self.has_newer(one.clock, new.clock)]
-        kept = sorted([*kept, new], key=lambda one: one.clock, reverse=True)
+        kept = [sibling for sibling in old if self.has_newer(sibling.clock, new.clock)]
+        kept = sorted([*kept, new], key=lambda sibling: sibling.clock, reverse=True)
         while (
             len(kept) > self.max_siblings or len(self.clock(kept)) > MAX_MERGED_WRITERS
         ):
@@ -304,9 +304,9 @@ def _time_after(clock: Clock, now_s: float) -> int:
 def _sorted_clock(counts: dict[bytes, int]) -> Clock:
     """Return a vector without the entries that `OTHERS` covers."""
     others = counts.get(OTHERS, 0)
-    listed = (one for one in counts.items() if one[1] > others or one[0] == OTHERS)
+    listed = (pair for pair in counts.items() if pair[1] > others or pair[0] == OTHERS)
     return tuple(sorted(listed))
 
 
 def _latest(clock: Clock) -> tuple[bytes, int]:
-    return max(clock, key=lambda one: (one[1], one[0]), default=(b"", 0))
+    return max(clock, key=lambda stamp: (stamp[1], stamp[0]), default=(b"", 0))

@@ -37,7 +37,7 @@ def _converge(node: Actor) -> Script:
     stage = node.stage
 
     def converged() -> Script:
-        estimates = yield [one.estimate() for one in stage.side_of(node)]
+        estimates = yield [peer.estimate() for peer in stage.side_of(node)]
         return estimates if max(estimates) - min(estimates) <= TOLERANCE else None
 
     estimates = yield from stage.until(converged, "the estimates to converge", 60)

@@ -36,7 +36,7 @@ def search(node: Actor, words: str = "song") -> Script:
 
 def download(node: Actor, words: str = "birch") -> Script:
     """Search the index, then fetch the first hit directly from its owner."""
-    hits = [one for one in (yield node.search(words)) if one.address != node.address]
+    hits = [hit for hit in (yield node.search(words)) if hit.address != node.address]
     expect(hits, f"the index lists no other node with a file that matches {words!r}")
     data = yield node.fetch(hits[0])
     expect(len(data) == hits[0].size_bytes, f"{node} received a truncated file")
@@ -45,7 +45,7 @@ def download(node: Actor, words: str = "birch") -> Script:
 
 
 def _download(stage: Stage) -> Script:
-    peers = [one for one in stage.alive if one.index]
+    peers = [peer for peer in stage.alive if peer.index]
     node = stage.pick(peers)
     owner = stage.pick(peer for peer in peers if peer.index != node.index)
     return (yield from download(node, file_keyword(owner)))
@@ -74,7 +74,7 @@ def _draw_search(overview: Overview) -> dict[str, Look]:
 def _tables(node: CentralIndex) -> Iterator[PanelTable]:
     if node.index is not None:
         listed = node.index.catalog.peers.values()
-        rows = ((Peer(one.address), list(one.files)) for one in listed)
+        rows = ((Peer(peer.address), list(peer.files)) for peer in listed)
         yield PanelTable("Index", ("peer", "files"), rows)
         return
     index = node.membership.index

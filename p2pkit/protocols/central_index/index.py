@@ -93,18 +93,18 @@ class Index:
         """
         if stream not in self.catalog.peers:
             raise RemoteProtocolError("not logged in")
-        for found in self.find(find.text, find.most):
-            self.ctx.send(stream, found)
+        for hit in self.find(find.text, find.most):
+            self.ctx.send(stream, hit)
         self.ctx.send(stream, m.FoundAll())
 
     def find(self, text: str, want: int) -> list[m.Found]:
         """Return up to `want` matches, and report those that `max_hits` cuts off."""
         limit = self.config.max_hits
-        found = list(self.catalog.find(text, want if want < limit else limit + 1))
-        if len(found) > limit:
+        hits = list(self.catalog.find(text, want if want < limit else limit + 1))
+        if len(hits) > limit:
             what = "matching files from its answer to a search"
             self.ctx.emit(Dropped(what, "add words, or raise max_hits"))
-        return found[:limit]
+        return hits[:limit]
 
     def _check_idle(self) -> None:
         """Ping idle peers and disconnect those that have timed out."""
@@ -172,14 +172,14 @@ class Catalog:
         or the name contains no word.
         """
         entry = self._entry(stream)
-        found = words(name)
-        if not found or len(name.encode()) > MAX_NAME_BYTES:
+        keywords = words(name)
+        if not keywords or len(name.encode()) > MAX_NAME_BYTES:
             raise RemoteProtocolError("invalid file name")
         if self.lacks_room(stream, name):
             raise RemoteProtocolError("too many files")
         entry.files[name] = size_bytes
         self._owners.setdefault(name, {})[stream] = None
-        for word in found:
+        for word in keywords:
             self._names.setdefault(word, {})[name] = None
 
     def drop_file(self, stream: Address, name: str) -> None:
@@ -219,9 +219,11 @@ class Catalog:
                     if most <= 0:
                         return
                     most -= 1
-                    one = self.peers[stream]
-                    size = one.files[name]
-                    yield m.Found(name, size, one.nick, one.address, one.link_kbit)
+                    owner = self.peers[stream]
+                    size = owner.files[name]
+                    yield m.Found(
+                        name, size, owner.nick, owner.address, owner.link_kbit
+                    )
 
     def _entry(self, stream: Address) -> Entry:
         entry = self.peers.get(stream)

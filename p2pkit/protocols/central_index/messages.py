@@ -196,16 +196,16 @@ class NapsterFraming(Framing):
 
     def split(self, buffer: bytearray) -> list[bytes]:
         """Remove and return the complete messages at the front of `buffer`."""
-        found = []
+        frames = []
         start = 0
         while len(buffer) - start >= 4:
             end = start + 4 + int.from_bytes(buffer[start : start + 2], "little")
             if end > len(buffer):
                 break
-            found.append(bytes(buffer[start + 2 : end]))
+            frames.append(bytes(buffer[start + 2 : end]))
             start = end
         del buffer[:start]
-        return found
+        return frames
 
 
 def fields(body: bytes) -> list[str]:
@@ -253,11 +253,11 @@ def _write_login(one: Login) -> bytes:
 
 
 def _read_find(body: bytes) -> Find:
-    found = fields(body)
-    if found[:2] != ["FILENAME", "CONTAINS"] or found[3] != "MAX_RESULTS":
+    parts = fields(body)
+    if parts[:2] != ["FILENAME", "CONTAINS"] or parts[3] != "MAX_RESULTS":
         message = "another question"
         raise ValueError(message)
-    return Find(found[2], _parse_uint(found[4]))
+    return Find(parts[2], _parse_uint(parts[4]))
 
 
 def _write_find(one: Find) -> bytes:

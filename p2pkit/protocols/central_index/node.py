@@ -124,8 +124,11 @@ class CentralIndex(Protocol):
         want = int(min(want, self.config.max_hits))
         if self.index is not None:
             operation: Operation[list[peer.Source]] = Operation("search")
-            found = self.index.find(text, want)
-            hits = [peer.Source(x.name, x.size_bytes, x.nick, x.address) for x in found]
+            matches = self.index.find(text, want)
+            hits = [
+                peer.Source(match.name, match.size_bytes, match.nick, match.address)
+                for match in matches
+            ]
             operation.finish(hits)
             return operation
         index = self.membership.index

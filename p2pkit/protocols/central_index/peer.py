@@ -343,5 +343,5 @@ class SharedFiles:
         if data is None:
             ctx.close(stream)
             return
-        for at in range(0, len(data) + 1, m.PIECE_BYTES):
-            ctx.send(stream, m.Piece(data[at : at + m.PIECE_BYTES]))
+        for offset in range(0, len(data) + 1, m.PIECE_BYTES):
+            ctx.send(stream, m.Piece(data[offset : offset + m.PIECE_BYTES]))

@@ -33,7 +33,7 @@ def fill_all_tables(nodes: Sequence[Chord]) -> None:
     """Fill the tables of all positions as in a stable ring; starts no timers."""
     positions = [position for node in nodes for position in node.positions]
     positions.sort(key=lambda position: position.me.id)
-    contacts = [one.me for one in positions]
+    contacts = [position.me for position in positions]
     ids = [contact.id for contact in contacts]
     twice_around = contacts * 2
     for index, position in enumerate(positions):

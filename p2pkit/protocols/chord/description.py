@@ -51,8 +51,8 @@ def lookup(node: Actor, word: str = "hello") -> Script:
 
 def get(node: Actor, value: str = "hello") -> Script:
     """Fetch the value stored under the hash of this text."""
-    found = yield node.get((yield node.apply(_key, value)))
-    return f"{node} found {'no value' if found is None else repr(value)}."
+    stored = yield node.get((yield node.apply(_key, value)))
+    return f"{node} found {'no value' if stored is None else repr(value)}."
 
 
 def _clockwise(bits: int, node_id: int, key: int) -> float:
@@ -90,31 +90,35 @@ def _combine(overview: Overview) -> dict[str, Look]:
 def _tables(node: Chord) -> Iterator[PanelTable]:
     bits = node.config.id_bits
     for position in node.positions:
-        at = f" at {short(position.me.id, bits)}" if len(node.positions) > 1 else ""
+        suffix = f" at {short(position.me.id, bits)}" if len(node.positions) > 1 else ""
         after = list(position.successors)
         ring = [("predecessor", position.predecessor), ("successors", after)]
-        yield PanelTable(f"Ring{at}", ("link", "nodes"), ring)
+        yield PanelTable(f"Ring{suffix}", ("link", "nodes"), ring)
         rows = []
-        for to, run in groupby(enumerate(position.fingers.entries), lambda one: one[1]):
+        for to, run in groupby(
+            enumerate(position.fingers.entries), lambda finger: finger[1]
+        ):
             first, *rest = (index for index, _ in run)
             start = short((position.me.id + 2**first) % 2**bits, bits)
             rows.append((f"{first} to {rest[-1]}" if rest else first, start, to))
-        yield PanelTable(f"Finger table{at}", ("finger i", "id + 2^i", "node"), rows)
+        yield PanelTable(
+            f"Finger table{suffix}", ("finger i", "id + 2^i", "node"), rows
+        )
         items = position.storage.items.items()
         held = [(short(key, bits), item.value) for key, item in items]
-        yield PanelTable(f"Stored values{at}", ("key", "value"), held)
+        yield PanelTable(f"Stored values{suffix}", ("key", "value"), held)
 
 
 def _recover(disks: Sequence[bytes]) -> Iterator[RestoreCall]:
     nodes = (msgpack.decode(disk, type=SavedState) for disk in disks)
-    items = sorted(one for node in nodes for held in node.items for one in held)
+    items = sorted(item for node in nodes for held in node.items for item in held)
     for key, value in {key: value for key, _version, value in items}.items():
         yield RestoreCall("put", (value, Id.from_bytes(key)))
 
 
 def _holds(node: Actor, _text: str, key: int) -> Script:
     details = yield node.inspect()
-    return any(key in one["items"] for one in details["positions"])
+    return any(key in position["items"] for position in details["positions"])
 
 
 def _narrate(

@@ -49,16 +49,22 @@ class Fingers:
 
     def forget(self, node_id: int) -> bool:
         """Remove a node from the table; return whether it was present."""
-        found = [i for i, one in enumerate(self.entries) if one and one.id == node_id]
-        for index in found:
+        indexes = [
+            i
+            for i, finger in enumerate(self.entries)
+            if finger and finger.id == node_id
+        ]
+        for index in indexes:
             self.entries[index] = None
-        return bool(found)
+        return bool(indexes)
 
     def distinct(self) -> list[Contact]:
         """Return the distinct nodes in the table except `own`, closest first."""
         once = {entry.id: entry for entry in self.entries if entry is not None}
         once.pop(self.own.id, None)
-        return sorted(once.values(), key=lambda one: self.ring.gap(self.own.id, one.id))
+        return sorted(
+            once.values(), key=lambda finger: self.ring.gap(self.own.id, finger.id)
+        )
 
 
 class Routes:
@@ -126,5 +132,5 @@ class FingerFixer:
             before = await position.ask_for_predecessor(finger)
             if before is not None and position.ring.within(start, before.id, finger.id):
                 return finger
-        found: Found = await result_of(partial(position.find, start))
-        return found.owner
+        outcome: Found = await result_of(partial(position.find, start))
+        return outcome.owner

@@ -77,7 +77,7 @@ class Membership:
             for position in self.positions
             for successor in position.successors
         )
-        return [one for one in after if one.address != own]
+        return [peer for peer in after if peer.address != own]
 
     def is_cut_off(self) -> bool:
         """Return whether we are on no ring, or have lost all peers of our ring."""
@@ -147,7 +147,7 @@ class Membership:
             position.storage.may_have_moved = True
         await run_tasks((stabilize, replicate), self.positions)
         before = self._last_lists
-        self._last_lists = [one.successors for one in self.positions]
+        self._last_lists = [position.successors for position in self.positions]
         if self._last_lists == before:
             await run_for_each(self.positions, fix_all)
         return self._count_links()
@@ -157,13 +157,13 @@ class Membership:
 
     async def _join_one(self, position: Position, via: Address) -> bool:
         """Look up a position's successor through `via`; return whether it was found."""
-        found = await result_of(partial(find_successor_via, position, via))
-        if found.owner is None:
+        outcome = await result_of(partial(find_successor_via, position, via))
+        if outcome.owner is None:
             return False
-        if found.owner.id == position.me.id:
-            self._on_id_clash(position, found.owner)
+        if outcome.owner.id == position.me.id:
+            self._on_id_clash(position, outcome.owner)
         else:
-            await end_of(partial(position.stabilizer.enter, found.owner))
+            await end_of(partial(position.stabilizer.enter, outcome.owner))
         return True
 
     async def _join_others(self) -> int:
@@ -190,7 +190,7 @@ class Membership:
             self.chord.timers.schedule_once("relink", config.seek_s, self._relink)
 
     def _relink(self) -> None:
-        """Merge the rings of our own positions, and join those that are on none.
+        """Merge the rings of our own positions; rejoin any that is on no ring.
 
         Packet loss can cut off one position while the others keep its lost peers as
         successors, so that the node does not count them as lost.
@@ -228,8 +228,8 @@ class Membership:
             self.announce_leave(one)
             self.positions.remove(one)
             return
-        for each in self.positions:
-            self.announce_leave(each)
+        for position in self.positions:
+            self.announce_leave(position)
         bits = self.chord.config.id_bits
         reason = (
             f"the id {short(other.id, bits)} is taken by the node at "
@@ -260,7 +260,7 @@ class Membership:
             else:
                 self.chord.ctx.emit(LAST_MEMBER_LEFT)
             self.chord.timers.stop()
-            self.saved = [one.address for one in self.successors()]
+            self.saved = [peer.address for peer in self.successors()]
             self.merger.stop()
             for member in members:
                 await end_of(partial(self.announce_leave, member))

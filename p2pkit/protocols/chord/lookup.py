@@ -128,7 +128,7 @@ class Lookup:
         now: float,
     ) -> None:
         """Handle the contacts returned by a peer that precedes the key."""
-        self._mark_answered(peer, [one.id for one in (*before, *after)], now)
+        self._mark_answered(peer, [contact.id for contact in (*before, *after)], now)
         self.add(before, follows=False, hop=peer.hop + 1)
         self.add(after, follows=True, hop=peer.hop + 1)
 
@@ -141,10 +141,12 @@ class Lookup:
     ) -> None:
         """Handle the predecessor and successors returned by a peer after the key."""
         before = [predecessor] if predecessor is not None else []
-        self._mark_answered(peer, [one.id for one in before], now)
+        self._mark_answered(peer, [contact.id for contact in before], now)
         self.followers = tuple(successors)
         gap = self.ring.gap(self.key, peer.contact.id)
-        newcomers = [one for one in before if self.ring.gap(self.key, one.id) < gap]
+        newcomers = [
+            contact for contact in before if self.ring.gap(self.key, contact.id) < gap
+        ]
         self.add(newcomers, True, peer.hop + 1)
 
     def on_slow(self, peer: Candidate) -> None:
@@ -186,7 +188,7 @@ class Lookup:
         return None
 
     def _is_waiting(self) -> bool:
-        return any(one.state in (State.ASKED, State.SLOW) for one in self.asked)
+        return any(peer.state in (State.ASKED, State.SLOW) for peer in self.asked)
 
     def _mark_answered(self, peer: Candidate, named: Sequence[int], now: float) -> None:
         peer.state = State.ANSWERED
@@ -273,7 +275,7 @@ class Walk:
         start = peer.contact.id
         before, after = claims.contacts(reply.before), claims.contacts(reply.after)
         require_order(ring, key, after, reached=-1)
-        if not all(ring.between(one.id, start, key) for one in before):
+        if not all(ring.between(contact.id, start, key) for contact in before):
             raise RemoteProtocolError("contact that is no closer to the key")
         self.lookup.on_nearer(peer, before, after, self.ctx.now())
         self._advance()

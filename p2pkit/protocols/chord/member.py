@@ -59,8 +59,10 @@ class Chord(RingNode):
         super().__init__(ctx, config)
         tasks = self._async_tasks
         self.positions = [
-            Position(Contact(one, ctx.me.address), ctx, self.config, self.peers, tasks)
-            for one in own_ids(ctx.me, ctx.rng, self.config)
+            Position(
+                Contact(node_id, ctx.me.address), ctx, self.config, self.peers, tasks
+            )
+            for node_id in own_ids(ctx.me, ctx.rng, self.config)
         ]
         self.timers = Timers(ctx, self.positions, tasks)
         self._operations = 0
@@ -94,7 +96,9 @@ class Chord(RingNode):
 
     def find(self, key: int, on_end: OnFound) -> None:
         """Look up a key from our virtual node that most closely precedes it."""
-        own = min(self.positions, key=lambda one: self.ring.gap(one.me.id, key))
+        own = min(
+            self.positions, key=lambda position: self.ring.gap(position.me.id, key)
+        )
         own.find(key, on_end)
 
     def put(self, value: bytes, key: Id | None = None) -> Operation[Id]:
@@ -203,7 +207,10 @@ class Chord(RingNode):
         known.pop(self.ctx.me.address, None)
         held = (position.storage.items.items() for position in self.positions)
         pack = self.ring.pack
-        items = [[(pack(key), x.version, x.value) for key, x in one] for one in held]
+        items = [
+            [(pack(key), item.version, item.value) for key, item in stored]
+            for stored in held
+        ]
         return msgspec.msgpack.encode(SavedState(list(known), items))
 
     def restore(self, saved: bytes) -> None:

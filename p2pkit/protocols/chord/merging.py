@@ -45,11 +45,11 @@ class RingMerger(Rejoiner):
 
     def _successors(self) -> list[Address]:
         # Not the fingers: one may point into another ring.
-        return [one.address for one in self.host.members.successors()]
+        return [peer.address for peer in self.host.members.successors()]
 
     def _probe(self, via: Address) -> None:
         """Ask a lost peer for our successors; it is on our ring if it agrees on all."""
-        unconfirmed = [one for one in self.host.positions if one.joined]
+        unconfirmed = [position for position in self.host.positions if position.joined]
 
         def found(position: Position, end: Found) -> None:
             if [end.owner] == position.successors[:1]:

@@ -73,7 +73,7 @@ class Position:
             self._routes = Routes(ring, me, [*self.fingers.distinct(), *after])
         gap = ring.gap(me, key) or ring.mask + 1
         limit = self.config.alternatives
-        beyond = [one for one in after if ring.gap(me, one.id) >= gap]
+        beyond = [peer for peer in after if ring.gap(me, peer.id) >= gap]
         return self._routes.before(key, limit), beyond
 
     def find(self, key: int, on_end: OnFound) -> None:

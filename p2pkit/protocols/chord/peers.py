@@ -103,14 +103,15 @@ class Peers:
     def may_have_bypassed_holders(self, key: int, owner: Contact) -> bool:
         """Return whether the holders of a key may all be silent peers before `owner`.
 
-        Congestion makes other nodes drop live peers too, so then one is suspicious.
+        Congestion makes other nodes drop live peers too, so during congestion a single
+        silent peer is enough.
         """
         oldest_s = self.ctx.now() - _SILENT_S
         reach = self.ring.gap(key, owner.id)
         silent = {
-            one.address
-            for one, at_s in self._timed_out_s.items()
-            if at_s > oldest_s and self.ring.gap(key, one.id) < reach
+            peer.address
+            for peer, at_s in self._timed_out_s.items()
+            if at_s > oldest_s and self.ring.gap(key, peer.id) < reach
         }
         enough = 1 if self.requests._is_congested() else self.config.replicas
         return len(silent) >= enough
@@ -207,13 +208,13 @@ class RingNode(Protocol):
 
     def neighbors(self) -> Iterator[Edge]:
         """Yield edges to our extra virtual nodes, and each virtual node's links."""
-        for number, one in enumerate(self.positions):
+        for number, position in enumerate(self.positions):
             if number:
-                yield Edge("position", one.me)
-            yield from (Edge("successor", contact) for contact in one.successors)
-            if one.predecessor is not None:
-                yield Edge("predecessor", one.predecessor)
-            yield from (Edge("finger", to) for to in one.fingers.distinct())
+                yield Edge("position", position.me)
+            yield from (Edge("successor", contact) for contact in position.successors)
+            if position.predecessor is not None:
+                yield Edge("predecessor", position.predecessor)
+            yield from (Edge("finger", to) for to in position.fingers.distinct())
 
     def inspect(self) -> dict[str, Any]:
         """Return every position's tables and keys, as plain data."""

@@ -175,7 +175,7 @@ def virtual_ids_at(address: Address, count: int, id_bits: int) -> tuple[int, ...
     """
     name = f"{address[0]}:{address[1]}"
     names = [name, *(f"{name}/{number}" for number in range(1, count))]
-    return tuple(_first_bits(one.encode(), id_bits) for one in names)
+    return tuple(_first_bits(label.encode(), id_bits) for label in names)
 
 
 @lru_cache(maxsize=1 << 16)
@@ -208,14 +208,14 @@ def own_ids(me: Contact, rng: Rng, config: ChordConfig) -> list[int]:
     if not config.hashed_ids:
         drawn = (rng.getrandbits(bits) for _ in range(1, count))
         return list(dict.fromkeys([me.id, *drawn]))
-    found = virtual_ids_at(me.address, count, bits)
-    if me.id != found[0]:
+    ids = virtual_ids_at(me.address, count, bits)
+    if me.id != ids[0]:
         reason = (
             f"the id of {me} is not the hash of its address, so no peer would take it: "
             "let Chord.choose_id make it, or set hashed_ids=False in the whole ring"
         )
         raise LocalProtocolError(reason)
-    return list(dict.fromkeys(found))
+    return list(dict.fromkeys(ids))
 
 
 # Successor lists keep the ring connected. Published Chord could lose nodes by adopting
@@ -238,15 +238,15 @@ def extend(
     >>> [one.id for one in extend(Ring(4), 1, b, [c, a], most=4)]
     [5, 9]
     """
-    found = [head]
+    successors = [head]
     reached = ring.gap(own, head.id)
-    for one in tail:
-        gap = ring.gap(own, one.id)
-        if gap <= reached or len(found) == most:
+    for contact in tail:
+        gap = ring.gap(own, contact.id)
+        if gap <= reached or len(successors) == most:
             break
-        found.append(one)
+        successors.append(contact)
         reached = gap
-    return found
+    return successors
 
 
 def require_order(

@@ -66,9 +66,10 @@ class Values:
     def put(self, key: int, value: bytes, operation: Operation[Id], tries: int) -> None:
         """Store a value at its key's owner, then replicate it to the successors.
 
-        A new owner may lack the key's last version, which a faster clock dated. If a
-        successor reports a higher version than ours, the put is repeated above it.
-        That is done once: a still higher one belongs to a concurrent put.
+        A new owner may lack the key's last version, whose timestamp may come from a
+        faster clock. If a successor reports a higher version than ours, the put is
+        repeated with a version above that. It is repeated only once: a still higher
+        version belongs to a concurrent put.
         """
         raw = self.chord.ring.pack(key)
 
@@ -103,7 +104,7 @@ class Values:
                 acks.extend([ack] if ack else [])
                 if left:
                     return
-                highest = max((one.version for one in acks), default=0)
+                highest = max((reply.version for reply in acks), default=0)
                 if highest > version and not forced:
                     store(owner, after, min(highest + 1, m.MAX_VERSION))
                 elif self._is_confirmed(owner, holders, bool(acks)):
@@ -113,8 +114,8 @@ class Values:
 
             write = partial(m.Store, key=raw, value=value, version=version)
             read = partial(m.Fetch, key=raw)
-            for one in asked:
-                self._ask(one, write if holders else read, count_down, count_down)
+            for peer in asked:
+                self._ask(peer, write if holders else read, count_down, count_down)
             count_down()
 
         self.chord.find(key, found)
@@ -132,15 +133,15 @@ class Values:
 
         def found(end: Found) -> None:
             operation.steps = end.steps
-            # Off the ring our tables are stale, and may name former holders.
+            # If we are not on the ring, our stale tables may name former holders.
             if end.owner is None or not self.chord.positions[0].joined:
                 operation.fail(LookupFailed(key, self.config.id_bits))
                 return
             owner = end.owner
             count = max(2, self.config.replicas)
             holders.extend([owner, *replica_holders(owner, end.followers, count)])
-            for one in holders[:2]:
-                fetch(one)
+            for holder in holders[:2]:
+                fetch(holder)
 
         def fetch(one: Contact) -> None:
             self._ask(one, make, partial(on_reply, one), partial(on_reply, one))
@@ -149,8 +150,12 @@ class Values:
             replies[holder] = reply
             if len(replies) < len(holders[:2]):
                 return
-            got = [one for one in replies.values() if one]
-            held = [(one.version, one.value) for one in got if one.value is not None]
+            got = [answer for answer in replies.values() if answer]
+            held = [
+                (answer.version, answer.value)
+                for answer in got
+                if answer.value is not None
+            ]
             owner, *others = holders
             if len(replies) < len(holders) and not (held and len(got) > 1):
                 fetch(holders[len(replies)])
@@ -348,11 +353,13 @@ class Replication:
         position = self.position
         gap = position.ring.gap
         while keys:
-            found = await result_of(partial(position.find, keys[0]))
-            owner = found.owner or position.me
+            outcome = await result_of(partial(position.find, keys[0]))
+            owner = outcome.owner or position.me
             reach = gap(keys[0], owner.id)
             batch = [key for key in keys if gap(keys[0], key) <= reach]
-            holders = replica_holders(owner, found.followers, position.config.replicas)
+            holders = replica_holders(
+                owner, outcome.followers, position.config.replicas
+            )
             if owner != position.me and await self.offers.offer(owner, batch):
                 for key in filter(self._is_stale, batch):
                     if position.me in holders:
@@ -387,10 +394,10 @@ def replica_holders(
     owner: Contact, followers: Iterable[Contact], replicas: int
 ) -> list[Contact]:
     """Return the replica holders: the owner's next successors, one per address."""
-    at = {owner.address: owner}
+    by_address = {owner.address: owner}
     for follower in followers:
-        at.setdefault(follower.address, follower)
-    return list(at.values())[1:replicas]
+        by_address.setdefault(follower.address, follower)
+    return list(by_address.values())[1:replicas]
 
 
 class ReplicaSender:

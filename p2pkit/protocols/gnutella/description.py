@@ -74,9 +74,13 @@ def walk(node: Actor, words: str = "birch", walkers: int = 3) -> Script:
 def _thin_out_and_share(stage: Stage) -> Script:
     """Keep two links to older nodes, so that a flood takes several hops."""
     for node in stage.alive:
-        peers = yield node.apply(lambda it: [one.peer for one in it.links.open()])
-        older = [x.address for x in stage.alive[: node.index] if x.address in peers]
-        yield [node.disconnect(one) for one in older[:-2]]
+        peers = yield node.apply(
+            lambda servent: [link.peer for link in servent.links.open()]
+        )
+        older = [
+            peer.address for peer in stage.alive[: node.index] if peer.address in peers
+        ]
+        yield [node.disconnect(address) for address in older[:-2]]
     yield from share_songs(stage.alive)
 
 
@@ -94,13 +98,17 @@ def _keep_role(node: Supernodes) -> None:
 def _tables(node: Gnutella) -> Iterator[PanelTable]:
     directions = {True: "outgoing", False: "incoming"}
     links = (
-        (Peer(x.peer), "peer" if x.role == "stream" else x.role, directions[x.outbound])
-        for x in node.links.open()
+        (
+            Peer(link.peer),
+            "peer" if link.role == "stream" else link.role,
+            directions[link.outbound],
+        )
+        for link in node.links.open()
     )
     yield PanelTable("Connections", ("peer", "role", "direction"), links)
     files = ((file.name, len(file.data)) for file in node.library.files.values())
     yield PanelTable("Shared files", ("name", "bytes"), files)
-    cached = [Peer(one) for one in node.hosts.known()]
+    cached = [Peer(address) for address in node.hosts.known()]
     yield PanelTable("Host cache", ("peers",), [(cached,)])
 
 

@@ -136,28 +136,28 @@ class Downloads:
             reason = f"a file of {hit.size_bytes} bytes has none from {start} to {end}"
             raise LocalProtocolError(reason)
         self._started += 1
-        one = Download(self.ctx.now(), self._started, hit, start, stop)
-        one.then(lambda ended: self.ctx.emit(ended.event()))
+        download = Download(self.ctx.now(), self._started, hit, start, stop)
+        download.then(lambda ended: self.ctx.emit(ended.event()))
         if start == stop:
-            one.finish(b"")
+            download.finish(b"")
         elif (stream := self.pool.stream_to(hit.address)) is not None:
-            self._waiting[stream].append(one)
+            self._waiting[stream].append(download)
             if self.pool.mark_busy(stream):
                 self._send_next(stream)
         elif self.streams.dial(hit.address, self, Uploads, PushHandler):
             self.pool.add(hit.address, hit.address)
-            self._waiting[hit.address] = [one]
+            self._waiting[hit.address] = [download]
         else:
-            self._send_push(one)
-        return one
+            self._send_push(download)
+        return download
 
     def on_giv(self, stream: Address, text: Text) -> bool:
         """Adopt a stream opened with ``GIV``; return whether we had requested it."""
         waiting = self._waiting[None]
-        asked = [one for one in waiting if one.matches_giv(text.line)]
-        for one in asked:  # the servent opens one stream for all our Pushes
-            waiting.remove(one)
-            one.cancel()
+        asked = [download for download in waiting if download.matches_giv(text.line)]
+        for download in asked:  # the servent opens one stream for all our Pushes
+            waiting.remove(download)
+            download.cancel()
         if asked:
             self.streams.transfer(stream, self)
             self.pool.add(asked[0].hit.address, stream)
@@ -171,11 +171,13 @@ class Downloads:
     def on_close(self, stream: Address) -> None:
         """Send a Push if the stream never opened; otherwise fail its downloads."""
         self.pool.forget(stream)
-        for one in self._waiting.pop(stream, []):
-            if one.timer is None and not one.is_pushed:
-                self._send_push(one)
+        for download in self._waiting.pop(stream, []):
+            if download.timer is None and not download.is_pushed:
+                self._send_push(download)
             else:
-                one.fail_unreachable("has closed: search again, or fetch it elsewhere")
+                download.fail_unreachable(
+                    "has closed: search again, or fetch it elsewhere"
+                )
 
     def on_text(self, stream: Address, text: Text) -> None:
         waiting = self._waiting[stream]
@@ -198,8 +200,8 @@ class Downloads:
 
     def stop(self) -> None:
         """Drop all downloads without notifying their callers."""
-        for one in itertools.chain(*self._waiting.values()):
-            one.cancel()
+        for download in itertools.chain(*self._waiting.values()):
+            download.cancel()
         self.pool.stop()
         self._waiting = {None: []}
 
@@ -399,7 +401,7 @@ class PushHandler:
 
     def push(self, hit: messages.Hit) -> bool:
         """Ask a hit's servent to connect to us; return whether a route exists."""
-        direct = (one.stream for one in self.links.to(hit.address) if one.is_open)
+        direct = (link.stream for link in self.links.to(hit.address) if link.is_open)
         route = next(direct, self.router.push_routes.get(hit.servent))
         if route is None or route not in self.links.by_stream:
             return False
@@ -490,10 +492,10 @@ def read_request(text: Text) -> Request:
     sha1 = b""
     if path.lower().startswith(_URN_PATH):
         sha1 = messages.read_urn(unquote(path[len(_URN_PATH) :]).encode()) or b""
-    elif found := _GET.fullmatch(path):
+    elif match := _GET.fullmatch(path):
         # Servents of version 0.4 end the path in a slash.
-        number = int(found[1])
-        name = unquote(found[2].removesuffix("/"))
+        number = int(match[1])
+        name = unquote(match[2].removesuffix("/"))
     return Request(method == "GET", number, name, sha1, keep_alive)
 
 
@@ -502,10 +504,10 @@ def read_status(text: Text) -> int:
 
     Raises `RemoteProtocolError` if the status line is malformed.
     """
-    found = _STATUS.match(text.line)
-    if found is None:
+    match = _STATUS.match(text.line)
+    if match is None:
         raise RemoteProtocolError("invalid HTTP status line")
-    return int(found[1])
+    return int(match[1])
 
 
 def path_of(number: int, name: str) -> str:

@@ -46,7 +46,7 @@ class Coin(Course, frozen=True):
         if is_news and query.ttl > 1:
             rng = router.ctx.rng
             onward = router.next_links(query, link)
-            some = [one for one in onward if rng.random() < self.probability]
+            some = [neighbor for neighbor in onward if rng.random() < self.probability]
             router.send(some, next_hop_copy(query))
 
 

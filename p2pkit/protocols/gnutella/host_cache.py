@@ -42,7 +42,9 @@ class HostCache:
             return
         if address in self._reported:
             del self._reported[address]
-        elif sum(one[0] == address[0] for one in self._reported) >= self.max_per_host:
+        elif (
+            sum(known[0] == address[0] for known in self._reported) >= self.max_per_host
+        ):
             return
         self._reported.put(address, None)
 
@@ -59,7 +61,7 @@ class HostCache:
 
     def pick(self, rng: Rng, count: int, but: Collection[Address]) -> list[Address]:
         """Return up to `count` addresses at random, none of those in `but`."""
-        able = [one for one in self._reported if one not in but]
+        able = [address for address in self._reported if address not in but]
         return rng.sample(able, min(count, len(able)))
 
     def newest(self, count: int = MAX_TRY_HOSTS) -> list[Address]:
@@ -99,7 +101,7 @@ def read_hosts(text: str, limit: int = MAX_TRY_HOSTS) -> list[Address]:
     [('127.0.0.2', 6347)]
     """
     parts = text.split(",", limit)[:limit] if text else ()
-    return [one for one in map(read_host, parts) if one is not None]
+    return [address for address in map(read_host, parts) if address is not None]
 
 
 @lru_cache(1 << 14)  # peers report the same few addresses repeatedly

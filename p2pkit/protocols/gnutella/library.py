@@ -55,8 +55,12 @@ class Library:
         kept = self.files.get(self._restored.pop(name, 0))
         if kept is not None and kept.data == data:
             return kept  # shared again after a restart: do not list it twice
-        found = words(name)
-        if not found or len(name.encode()) > MAX_NAME_BYTES or not name.isprintable():
+        keywords = words(name)
+        if (
+            not keywords
+            or len(name.encode()) > MAX_NAME_BYTES
+            or not name.isprintable()
+        ):
             reason = (
                 f"{brief(name)} is no name: give one line of 1 to {MAX_NAME_BYTES} "
                 "bytes, with a word in it"
@@ -72,7 +76,7 @@ class Library:
         self.next_number += 1
         self.files[shared.number] = shared
         self._by_sha1.setdefault(shared.sha1, shared.number)
-        for word in found:
+        for word in keywords:
             self._by_word.setdefault(word, set()).add(shared.number)
         return shared
 
@@ -99,8 +103,8 @@ class Library:
     def find(self, text: str, limit: int) -> list[SharedFile]:
         """Return up to `limit` files whose names have all words of `text`."""
         sets = [self._by_word.get(word, set()) for word in words(text)]
-        found = set.intersection(*sets) if sets else set()
-        return [self.files[number] for number in sorted(found)[:limit]]
+        numbers = set.intersection(*sets) if sets else set()
+        return [self.files[number] for number in sorted(numbers)[:limit]]
 
     def by_sha1(self, sha1: bytes) -> SharedFile | None:
         return self.files.get(self._by_sha1.get(sha1, 0))
@@ -134,14 +138,14 @@ class Responder:
 
     def hits_for(self, query: messages.Query) -> Iterator[messages.QueryHit]:
         """Yield the hits for a query, if any file matches."""
-        found = self._find(query)
-        for at in range(0, len(found), self.config.max_hits):
-            part = found[at : at + self.config.max_hits]
+        matches = self._find(query)
+        for start in range(0, len(matches), self.config.max_hits):
+            part = matches[start : start + self.config.max_hits]
             yield messages.QueryHit(
                 guid=query.guid,
                 ttl=query.hops + 1,  # just enough to reach the originator
                 address=self.me,
-                results=tuple(_result(one) for one in part),
+                results=tuple(_result(file) for file in part),
                 servent=self.servent,
                 speed=self.config.speed_kbit,
                 trailer=PLAIN_TRAILER,
@@ -154,11 +158,11 @@ class Responder:
             return [] if shared is None else [shared]
         if query.text == INDEX_QUERY and (query.ttl, query.hops) == (1, 0):
             return list(self.library.files.values())
-        found = self.library.find(query.text, self.config.max_hits + 1)
-        if len(found) > self.config.max_hits:
+        matches = self.library.find(query.text, self.config.max_hits + 1)
+        if len(matches) > self.config.max_hits:
             what = "matching files from its answer to a search"
             self.neighborhood.ctx.emit(Dropped(what, "add words, or raise max_hits"))
-        return found[: self.config.max_hits]
+        return matches[: self.config.max_hits]
 
 
 def _result(one: SharedFile) -> messages.Result:
@@ -239,12 +243,12 @@ class NeighborExchange:
         wanted = words(query.text) if self._files else frozenset()
         if wanted:
             for link, files in self._files.items():
-                if found := [result for known, result in files if wanted <= known]:
+                if matches := [result for known, result in files if wanted <= known]:
                     yield messages.QueryHit(
                         guid=query.guid,
                         ttl=query.hops + 1,
                         address=link.peer,
-                        results=tuple(found[: self.config.max_hits]),
+                        results=tuple(matches[: self.config.max_hits]),
                         servent=messages.servent_guid(link.peer),
                         trailer=PLAIN_TRAILER,
                     )
@@ -271,10 +275,12 @@ class NeighborExchange:
 
     def _send_files(self, link: Link) -> None:
         shared = list(self.library.files.values())[:MAX_NEIGHBOR_FILES]
-        for at in range(0, len(shared) or 1, FILES_PER_MESSAGE):
-            some = shared[at : at + FILES_PER_MESSAGE]
-            results = [messages.Result(x.number, len(x.data), x.name) for x in some]
-            selector = MORE_FILES if at else FILES
+        for start in range(0, len(shared) or 1, FILES_PER_MESSAGE):
+            some = shared[start : start + FILES_PER_MESSAGE]
+            results = [
+                messages.Result(file.number, len(file.data), file.name) for file in some
+            ]
+            selector = MORE_FILES if start else FILES
             self._send(link, selector, write_results(results))
 
     def _on_files(self, link: Link, message: messages.Vendor) -> None:

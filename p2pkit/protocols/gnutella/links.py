@@ -291,7 +291,7 @@ class Line(Enum):
     NONSENSE = "anything else"
 
 
-EXACT_LINES = {one.value: one for one in (Line.OFFER_04, Line.ACCEPT_04)}
+EXACT_LINES = {line.value: line for line in (Line.OFFER_04, Line.ACCEPT_04)}
 PREFIX_LINES = Line.OFFER, Line.ACCEPT, Line.REFUSE
 
 TRANSITIONS: dict[tuple[Stage, Line], str] = {
@@ -407,7 +407,7 @@ def classify(line: str) -> Line:
     if line in EXACT_LINES:
         return EXACT_LINES[line]
     return next(
-        (one for one in PREFIX_LINES if line.startswith(one.value)), Line.NONSENSE
+        (kind for kind in PREFIX_LINES if line.startswith(kind.value)), Line.NONSENSE
     )
 
 

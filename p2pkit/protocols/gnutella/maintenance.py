@@ -186,7 +186,9 @@ class Connector:
     def _await_dials(self, peers: Sequence[Address]) -> None:
         """Wait briefly for peers earlier in `dial_order` to dial us, then dial them."""
         me = dial_order(self.ctx.me.address)
-        late = [one for one in peers if dial_order(one) < me and not self.links.to(one)]
+        late = [
+            peer for peer in peers if dial_order(peer) < me and not self.links.to(peer)
+        ]
         self._awaited.update(dict.fromkeys(late))
 
         def dial() -> None:

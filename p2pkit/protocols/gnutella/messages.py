@@ -84,33 +84,33 @@ def read_ggep(data: bytes) -> tuple[dict[str, bytes], bytes]:
     A truncated or malformed block yields the extensions before the error. Raises
     `RemoteProtocolError` if there are too many or they inflate beyond the limit.
     """
-    found: dict[str, bytes] = {}
+    extensions: dict[str, bytes] = {}
     if not data or data[0] != GGEP_MAGIC:
-        return found, data
-    at = 1
+        return extensions, data
+    offset = 1
     left_bytes = MAX_INFLATED_BYTES
     flags = 0
     try:
         while not flags & _LAST:
-            if len(found) >= MAX_EXTENSIONS:
+            if len(extensions) >= MAX_EXTENSIONS:
                 raise RemoteProtocolError("ggep bomb")
-            flags = data[at]
-            name_end = at + 1 + (flags & _NAME)
-            name = data[at + 1 : name_end].decode("ascii")
+            flags = data[offset]
+            name_end = offset + 1 + (flags & _NAME)
+            name = data[offset + 1 : name_end].decode("ascii")
             start, length = _read_length(data, name_end)
-            at = start + length
-            if at > len(data):
-                return found, b""
-            value = data[start:at]
+            offset = start + length
+            if offset > len(data):
+                return extensions, b""
+            value = data[start:offset]
             if flags & _COBS:
                 value = unpack_cobs(value)
             if flags & _DEFLATE:
                 value = _inflate(value, left_bytes)
                 left_bytes -= len(value)
-            found[name] = value
+            extensions[name] = value
     except (IndexError, ValueError, zlib.error):
-        return found, b""
-    return found, data[at:]
+        return extensions, b""
+    return extensions, data[offset:]
 
 
 def _inflate(data: bytes, max_bytes: int) -> bytes:
@@ -190,8 +190,8 @@ def read_extensions(field: bytes) -> tuple[list[bytes], dict[str, bytes]]:
         if not field or field[0] == 0:
             break
         if field[0] == GGEP_MAGIC:
-            found, field = read_ggep(field)
-            named |= found
+            extensions, field = read_ggep(field)
+            named |= extensions
         else:
             text, _, field = field.partition(b"\x1c")
             texts.append(text)
@@ -202,8 +202,8 @@ def sha1_of(field: bytes) -> bytes:
     """Return the SHA-1 in an extension field; empty if there is none."""
     if b"urn:" not in field.lower():
         return b""
-    found = (read_urn(text) for text in read_extensions(field)[0])
-    return next((sha1 for sha1 in found if sha1 is not None), b"")
+    hashes = (read_urn(text) for text in read_extensions(field)[0])
+    return next((sha1 for sha1 in hashes if sha1 is not None), b"")
 
 
 # COBS: an encoding without zero bytes, for fields that a zero would terminate.
@@ -223,8 +223,8 @@ def pack_cobs(data: bytes) -> bytes:
     """
     packed = bytearray()
     for part in data.split(b"\0"):
-        for at in range(0, len(part) - 253, 254):
-            packed += b"\xff" + part[at : at + 254]
+        for start in range(0, len(part) - 253, 254):
+            packed += b"\xff" + part[start : start + 254]
         rest = part[len(part) // 254 * 254 :]
         packed += bytes([len(rest) + 1]) + rest
     return bytes(packed)
@@ -236,15 +236,15 @@ def unpack_cobs(packed: bytes) -> bytes:
     Raises `ValueError` if a run length is zero or exceeds the remaining data.
     """
     data = bytearray()
-    at = 0
-    while at < len(packed):
-        run = packed[at]
-        if run == 0 or at + run > len(packed):
+    offset = 0
+    while offset < len(packed):
+        run = packed[offset]
+        if run == 0 or offset + run > len(packed):
             message = "no COBS"
             raise ValueError(message)
-        data += packed[at + 1 : at + run]
-        at += run
-        if run < 0xFF and at < len(packed):
+        data += packed[offset + 1 : offset + run]
+        offset += run
+        if run < 0xFF and offset < len(packed):
             data.append(0)
     return bytes(data)
 

@@ -32,8 +32,8 @@ def word_slot(word: str, bits: int) -> int:
     (6698, 4953)
     """
     folded = 0
-    for at, byte in enumerate(word.lower().encode("utf-16-le")[::2]):
-        folded ^= byte << at % 4 * 8
+    for index, byte in enumerate(word.lower().encode("utf-16-le")[::2]):
+        folded ^= byte << index % 4 * 8
     return (folded * MULTIPLIER & 0xFFFF_FFFF) >> 32 - bits
 
 

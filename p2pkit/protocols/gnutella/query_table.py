@@ -58,8 +58,8 @@ class QueryTable:
         There are no false negatives, except for words that are not indexed. False
         positives arise from slots that other words have filled.
         """
-        found = [self._has(word_slot(word, self.bits)) for word in words]
-        return bool(found) and sum(found) >= words_needed(len(found))
+        matches = [self._has(word_slot(word, self.bits)) for word in words]
+        return bool(matches) and sum(matches) >= words_needed(len(matches))
 
     def merge(self, other: QueryTable) -> None:
         """Fill all slots that another table has filled, whatever its size."""
@@ -70,8 +70,8 @@ class QueryTable:
         spread = max(self.bits - other.bits, 0)
         for slot in other.slots():
             first = slot << spread if spread else slot >> other.bits - self.bits
-            for one in range(first, first + (1 << spread)):
-                self._filled[one >> 3] |= 1 << (one & 7)
+            for own_slot in range(first, first + (1 << spread)):
+                self._filled[own_slot >> 3] |= 1 << (own_slot & 7)
 
     def slots(self) -> list[int]:
         return [
@@ -114,12 +114,12 @@ class QueryTable:
         if len(patch) * 8 > entry_bits << self.bits:
             raise RemoteProtocolError("patch larger than its table")
         for match in _NONZERO.finditer(patch):
-            at = match.start()
+            offset = match.start()
             byte = match[0][0]
             if entry_bits == 8:
-                self._change(at, byte & 0x80)
+                self._change(offset, byte & 0x80)
                 continue
-            for slot, half in ((2 * at, byte >> 4), (2 * at + 1, byte & 15)):
+            for slot, half in ((2 * offset, byte >> 4), (2 * offset + 1, byte & 15)):
                 if half:
                     self._change(slot, half & 8)
 

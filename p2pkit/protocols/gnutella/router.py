@@ -209,8 +209,8 @@ class Search(Operation[list[Hit]]):
             known = (hit.servent, result.index)
             if known not in self._seen:
                 self._seen.add(known)
-                found = (result.name, result.size_bytes, result.index, hit.address)
-                self.hits.append(Hit(*found, hit.servent, hops, sha1_of(result.ext)))
+                fields = (result.name, result.size_bytes, result.index, hit.address)
+                self.hits.append(Hit(*fields, hit.servent, hops, sha1_of(result.ext)))
         if len(self.hits) >= min(self.want, MAX_HITS) or len(self._answers) >= MAX_HITS:
             self.end()
 

@@ -110,10 +110,10 @@ class Courses:
         RemoteProtocolError
             If the extension is malformed.
         """
-        at = query.ext.find(messages.GGEP_MAGIC)
-        if at < 0:
+        start = query.ext.find(messages.GGEP_MAGIC)
+        if start < 0:
             return self.plain
-        data = messages.read_ggep(query.ext[at:])[0].get(EXTENSION)
+        data = messages.read_ggep(query.ext[start:])[0].get(EXTENSION)
         if data is None:
             return self.plain
         try:

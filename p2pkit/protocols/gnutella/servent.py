@@ -159,7 +159,7 @@ class Gnutella(Protocol):
             "role": "peer",
             "files": [file.name for file in self.library.files.values()],
             "links": [format_address(link.peer) for link in self.links.open()],
-            "hosts": [format_address(one) for one in self.hosts.known()],
+            "hosts": [format_address(address) for address in self.hosts.known()],
             "duplicates": self.router.duplicates,
         }
 

@@ -101,7 +101,7 @@ class UltrapeerPolicy(HandshakePolicy):
             return "" if has_leaf_slot else NO_LEAF_SLOT
         # A leaf that is still in its handshake does not use an ultrapeer slot either.
         linked = self.election.links.by_stream.values()
-        ultrapeers = streams - sum(one.role == LEAF for one in linked)
+        ultrapeers = streams - sum(other.role == LEAF for other in linked)
         has_slot = ultrapeers <= self.config.max_links
         # A peer that offers to be an ultrapeer may become our leaf instead.
         may_yield = link.role == ULTRAPEER and not self.election.is_needed
@@ -138,9 +138,9 @@ class UltrapeerPolicy(HandshakePolicy):
         """Return a random sample of known ultrapeers, enough for one header."""
         known = list(self.election.known) or self.hosts.known()
         if self.election.is_ultrapeer:
-            linked = (one for one in self.links() if one.role == ULTRAPEER)
-            known = [one.peer for one in linked if one.is_listening]
-        able = [one for one in known if one != but]
+            linked = (link for link in self.links() if link.role == ULTRAPEER)
+            known = [link.peer for link in linked if link.is_listening]
+        able = [address for address in known if address != but]
         return self.ctx.rng.sample(able, min(MAX_TRY_HOSTS, len(able)))
 
     def _record_role(self, link: Link) -> None:
@@ -250,7 +250,7 @@ class UltrapeerConnector(Connector):
 
     def _finish_joins(self) -> None:
         """Finish joins once dialing ends; become an ultrapeer if we found none."""
-        undecided = any(not one.is_open for one in self.links.by_stream.values())
+        undecided = any(not link.is_open for link in self.links.by_stream.values())
         if undecided or self.links.dialing:
             return
         if not self.election.count(ULTRAPEER) and self.election.promote(REASON_NO_SLOT):

@@ -123,8 +123,8 @@ def write_text(message: Text) -> bytes:
 
 def end_of_head(buffer: bytes | bytearray) -> int:
     """Return the offset after the first empty line; -1 if there is none yet."""
-    found = _EMPTY_LINE.search(buffer)
-    return -1 if found is None else found.end()
+    match = _EMPTY_LINE.search(buffer)
+    return -1 if match is None else match.end()
 
 
 @lru_cache(256)
@@ -194,7 +194,7 @@ class GnutellaStream:
         Raises `FrameTooLarge` if the next message exceeds its size limit, and
         `RemoteProtocolError` if text is expected and something else arrives.
         """
-        found = []
+        frames = []
         start = 0
         while start < len(buffer):
             if self._is_text:
@@ -203,10 +203,10 @@ class GnutellaStream:
                 length = _binary_length(buffer, start)
             if length < 0:
                 break
-            found.append(bytes(buffer[start : start + length]))
+            frames.append(bytes(buffer[start : start + length]))
             start += length
         del buffer[:start]
-        return found
+        return frames
 
     def _text_length(self, buffer: bytearray, start: int) -> int:
         """Return the length of the next text message; -1 if it is incomplete."""
@@ -368,7 +368,7 @@ def _read_hit(data: bytes, header: dict[str, Any]) -> messages.QueryHit:
     end = len(data) - messages.GUID_BYTES
     if end < HIT_HEAD_BYTES:
         raise RemoteProtocolError("malformed payload")
-    results, at = read_results(data, HIT_HEAD_BYTES, end, count)
+    results, offset = read_results(data, HIT_HEAD_BYTES, end, count)
     if len(results) < count:
         raise RemoteProtocolError("malformed payload")
     address = (str(IPv4Address(host)), port)
@@ -378,7 +378,7 @@ def _read_hit(data: bytes, header: dict[str, Any]) -> messages.QueryHit:
         results=tuple(results),
         servent=data[end:],
         speed=speed,
-        trailer=data[at:end],
+        trailer=data[offset:end],
     )
 
 
@@ -446,7 +446,7 @@ READERS: dict[int, Reader] = {
 }
 
 WRITERS: dict[type, tuple[int | None, Callable[[Any], bytes]]] = {
-    messages.Ping: (0x00, lambda one: one.ext),
+    messages.Ping: (0x00, lambda ping: ping.ext),
     messages.Pong: (0x01, _write_pong),
     messages.Bye: (0x02, _write_bye),
     messages.Push: (0x40, _write_push),
@@ -455,7 +455,7 @@ WRITERS: dict[type, tuple[int | None, Callable[[Any], bytes]]] = {
     messages.RouteReset: (0x30, _write_reset),
     messages.RoutePatch: (0x30, _write_patch),
     messages.Vendor: (None, _write_vendor),
-    messages.Other: (None, lambda one: one.payload),
+    messages.Other: (None, lambda message: message.payload),
 }
 
 
@@ -523,11 +523,11 @@ def write_trailer(steps: int) -> bytes:
 
 def read_steps(trailer: bytes) -> int:
     """Return the walker's step count in a trailer; 0 if there is none."""
-    at = trailer.find(messages.GGEP_MAGIC, len(messages.VENDOR))
-    if at < 0 or not trailer.startswith(messages.VENDOR):
+    start = trailer.find(messages.GGEP_MAGIC, len(messages.VENDOR))
+    if start < 0 or not trailer.startswith(messages.VENDOR):
         return 0
     try:
-        extensions, _ = messages.read_ggep(trailer[at:])
+        extensions, _ = messages.read_ggep(trailer[start:])
     except RemoteProtocolError:
         return 0
     return int.from_bytes(extensions.get(STEPS_EXTENSION, b"")[:4], "little")

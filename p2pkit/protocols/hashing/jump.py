@@ -44,14 +44,14 @@ def jump(key: int, buckets: int) -> int:
     if buckets < 1:
         reason = f"a key needs at least 1 bucket to be in, not {buckets}"
         raise LocalProtocolError(reason)
-    at = 0
-    next_at = 0
-    while next_at < buckets:
-        at = next_at
+    bucket = 0
+    next_bucket = 0
+    while next_bucket < buckets:
+        bucket = next_bucket
         key = (key * MULTIPLIER + 1) % HASH_SPACE
         # Rounded as in the paper, which computes the quotient as a double first.
-        next_at = int((at + 1) * ((1 << 31) / ((key >> 33) + 1)))
-    return at
+        next_bucket = int((bucket + 1) * ((1 << 31) / ((key >> 33) + 1)))
+    return bucket
 
 
 class Jump(Placement):
@@ -69,4 +69,4 @@ class Jump(Placement):
         """
         self.without(node)  # raises if the node is unknown
         *rest, last = self.nodes
-        return self.with_nodes(last if one == node else one for one in rest)
+        return self.with_nodes(last if name == node else name for name in rest)

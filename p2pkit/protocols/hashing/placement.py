@@ -85,7 +85,7 @@ class Placement(ABC):
         if node not in self.nodes:
             reason = f"there is no node {brief(node)} to remove"
             raise LocalProtocolError(reason)
-        return tuple(one for one in self.nodes if one != node)
+        return tuple(name for name in self.nodes if name != node)
 
     def __repr__(self) -> str:
         return f"<{type(self).__name__} of {len(self.nodes)} nodes>"

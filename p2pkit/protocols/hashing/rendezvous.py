@@ -32,10 +32,10 @@ class Rendezvous(Placement):
     def owner(self, key: Key) -> str:
         """Return the node with the highest weight for the key."""
         hashed = hash_of(key)
-        return max(self._node_hashes, key=lambda one: mix(one[0] ^ hashed))[1]
+        return max(self._node_hashes, key=lambda pair: mix(pair[0] ^ hashed))[1]
 
     def owners(self, key: Key, count: int) -> list[str]:
         """Return up to `count` nodes, in order of decreasing weight for the key."""
         hashed = hash_of(key)
-        ranked = sorted(self._node_hashes, key=lambda one: -mix(one[0] ^ hashed))
+        ranked = sorted(self._node_hashes, key=lambda pair: -mix(pair[0] ^ hashed))
         return [node for _, node in ranked[: max(count, 0)]]

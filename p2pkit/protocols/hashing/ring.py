@@ -52,8 +52,8 @@ class Ring(Placement):
 
     def owner(self, key: Key) -> str:
         """Return the node of the first point at the key or after it."""
-        at = bisect_left(self._positions, hash_of(key))
-        return self.circle[at % len(self.circle)][1]
+        index = bisect_left(self._positions, hash_of(key))
+        return self.circle[index % len(self.circle)][1]
 
     def owners(self, key: Key, count: int) -> list[str]:
         """Return up to `count` distinct nodes, clockwise from the key.
@@ -61,13 +61,13 @@ class Ring(Placement):
         The later ones hold the replicas, so the second becomes the owner when the first
         leaves. Further points of a node already listed are skipped.
         """
-        at = bisect_left(self._positions, hash_of(key))
-        found: dict[str, None] = {}
+        start = bisect_left(self._positions, hash_of(key))
+        owners: dict[str, None] = {}
         for step in range(len(self.circle)):
-            if len(found) >= min(count, len(self.nodes)):
+            if len(owners) >= min(count, len(self.nodes)):
                 break
-            found[self.circle[(at + step) % len(self.circle)][1]] = None
-        return list(found)
+            owners[self.circle[(start + step) % len(self.circle)][1]] = None
+        return list(owners)
 
     def with_nodes(self, nodes: Iterable[str]) -> Self:
         """Return a ring with the same settings over other nodes."""

@@ -28,7 +28,7 @@ OTHER = "in neither view"
 def views(node: HyParView) -> Iterator[PanelTable]:
     """Yield the active and the passive view."""
     both = ("active", node.views.active), ("passive", node.views.passive)
-    rows = ((name, [Peer(one) for one in view]) for name, view in both)
+    rows = ((name, [Peer(peer) for peer in view]) for name, view in both)
     yield PanelTable("Views", ("view", "peers"), rows)
 
 
@@ -44,7 +44,7 @@ def _look(node: HyParView) -> Look:
     return Look(
         OTHER,
         values={ACTIVE: len(active), PASSIVE: len(passive)},
-        trails=[Trail((me, one), "", REPAIR, True) for one in node.repair.pending],
+        trails=[Trail((me, peer), "", REPAIR, True) for peer in node.repair.pending],
         sees=sees | {me: VIEWER},
     )
 

@@ -110,7 +110,7 @@ class Joining:
         views = self.views
         if ttl == self.config.passive_walk:
             views.add_passive(newcomer)
-        others = [one for one in views.active if one not in (sender, newcomer)]
+        others = [peer for peer in views.active if peer not in (sender, newcomer)]
         if ttl and others:
             peer = self.ctx.rng.choice(others)
             self.node.links.send(peer, messages.ForwardJoin(newcomer, ttl - 1))

@@ -81,7 +81,7 @@ class Shuffler:
         peer = views.choose(views.active)
         me = self.node.ctx.me.address
         self.sent = views.sample(views.passive, self.config.shuffle_passive)
-        others = [one for one in views.active if one != peer]
+        others = [neighbor for neighbor in views.active if neighbor != peer]
         active = views.sample(others, self.config.shuffle_active)
         offer = (me, *active, *self.sent)
         self.node.links.send(peer, m.Shuffle(me, self.config.active_walk, offer))
@@ -96,7 +96,7 @@ class Shuffler:
             raise RemoteProtocolError("too many shuffles")
         self.node.healing.record_origin(message.origin)
         ends = (sender, message.origin)
-        others = [one for one in self.views.active if one not in ends]
+        others = [peer for peer in self.views.active if peer not in ends]
         if message.ttl and others:
             further = m.Shuffle(message.origin, message.ttl - 1, message.offer)
             self.node.links.send(self.node.ctx.rng.choice(others), further)
@@ -390,7 +390,7 @@ class Views:
         if peer == self.ctx.me.address or peer in self.active or peer in self.passive:
             return
         if len(self.passive) >= self.config.passive:
-            gone = next((one for one in sent if one in self.passive), None)
+            gone = next((offered for offered in sent if offered in self.passive), None)
             del self.passive[gone or self.choose(self.passive)]
         self.passive[peer] = None
 

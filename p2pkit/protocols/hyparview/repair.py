@@ -64,7 +64,7 @@ class Repair:
         """Ask a passive peer to be our neighbor, if an active slot is unreserved."""
         if not self.is_on or self.views.free_slots <= len(self.pending):
             return
-        spare = [one for one in self.views.passive if one not in self._tried]
+        spare = [peer for peer in self.views.passive if peer not in self._tried]
         if spare and self._refusals < self.config.refusals:
             peer = self.node.ctx.rng.choice(spare)
             self._tried.add(peer)
@@ -199,10 +199,10 @@ class Healing:
             since = self.round - rounds_to_wait(others)
             if since < 1:
                 break
-            lately = [one for one, last in self.origins.items() if last >= since]
+            lately = [origin for origin, last in self.origins.items() if last >= since]
             island = {*self.views.active, *lately}
             if len(island) <= others:
-                return [one for one in self.views.passive if one not in island]
+                return [peer for peer in self.views.passive if peer not in island]
         return []
 
     def _retry(self, peer: Address) -> None:

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 def start_converged(nodes: Sequence[Kademlia]) -> None:
     """Fill the routing tables of nodes that are sorted by id, and start maintenance."""
     contacts = [node.ctx.me for node in nodes]
-    ids = [one.id for one in contacts]
+    ids = [contact.id for contact in contacts]
     for node in nodes:
         ctx = node.ctx
         table = node.peers.table

@@ -41,15 +41,17 @@ def _key(value: str) -> Id:
 
 def lookup(node: Actor, word: str = "hello") -> Script:
     """Find the nodes closest to the hash of a word."""
-    found = yield node.lookup(_key(word))
-    names = ", ".join(node.stage.name_of(one.id) for one in found[:3]) or "none"
+    closest = yield node.lookup(_key(word))
+    names = (
+        ", ".join(node.stage.name_of(contact.id) for contact in closest[:3]) or "none"
+    )
     return f"{node} looked up {short(_key(word))}; the closest nodes are {names}."
 
 
 def get(node: Actor, value: str = "hello") -> Script:
     """Fetch the value stored under the hash of this text."""
-    found = yield node.get(_key(value))
-    what = "no value" if found is None else repr(value)
+    stored = yield node.get(_key(value))
+    what = "no value" if stored is None else repr(value)
     return f"{node} found {what} under key {short(_key(value))}."
 
 
@@ -83,7 +85,7 @@ def _tables(node: Kademlia) -> Iterator[PanelTable]:
     rows = (
         (
             f"{index} or more" if bucket is buckets[-1] else index,
-            [Peer(entry) for entry in bucket.entries],
+            [Peer(node_id) for node_id in bucket.entries],
             len(bucket.replacements),
         )
         for index, bucket in enumerate(buckets)
@@ -98,10 +100,14 @@ def _recover(disks: Sequence[bytes]) -> Iterator[RestoreCall]:
     for saved in map(bdecode, disks):
         items += (Item(*fields) for _, fields in saved[b"held"])
         items += (Item(*fields) for fields in saved[b"published"])
-    newest = {one.target: one for one in sorted(items, key=lambda one: one.seq)}
-    for key, it in newest.items():
-        read = ("get_mutable", (it.public, it.salt)) if it.public else ("get", (key,))
-        yield RestoreCall("put_item", (it,), read=read)
+    newest = {item.target: item for item in sorted(items, key=lambda item: item.seq)}
+    for key, item in newest.items():
+        read = (
+            ("get_mutable", (item.public, item.salt))
+            if item.public
+            else ("get", (key,))
+        )
+        yield RestoreCall("put_item", (item,), read=read)
 
 
 def _holds(node: Actor, _text: str, key: int) -> Script:

@@ -67,7 +67,7 @@ def divergence(key: int, ids: Sequence[int], nodes: int) -> float:
     if not 1 <= k <= nodes:
         reason = f"got {k} ids in a network of {nodes} nodes: pass the k closest ids"
         raise LocalProtocolError(reason)
-    lengths = Counter(prefix_length(key, one) for one in ids)
+    lengths = Counter(prefix_length(key, node_id) for node_id in ids)
     return sum(
         count / k * log(count / k / expected_share(length, nodes, k))
         for length, count in lengths.items()

@@ -112,7 +112,7 @@ class HardenedLookup(Lookup):
 
     def _k_closest(self) -> list[Candidate]:
         near = (self.candidates[gap] for gap in self.order)
-        live = (one for one in near if one.state is not State.FAILED)
+        live = (peer for peer in near if peer.state is not State.FAILED)
         return limit_per_net(live, self.max_per_net)[: self.k]
 
     def _forget_farthest(self) -> None:
@@ -180,7 +180,7 @@ class DisjointLookup(Lookup):
         for path in self.paths:
             self._sync_states(path)
             asked = path.step(now)
-            self.owners |= {self._distance(one): path for one in asked}
+            self.owners |= {self._distance(peer): path for peer in asked}
             ask += asked
         self.asked += ask
         self.done = all(path.done for path in self.paths)
@@ -206,8 +206,8 @@ class DisjointLookup(Lookup):
         """
         ends = [path.closest() for path in self.paths]
         share = self.k // len(ends)
-        first = self._nearest([one for end in ends for one in end[:share]])
-        rest = self._nearest([one for end in ends for one in end])
+        first = self._nearest([peer for end in ends for peer in end[:share]])
+        rest = self._nearest([peer for end in ends for peer in end])
         chosen = dict.fromkeys(gap for near in (first, rest) for gap in near)
         near = limit_per_net((rest[gap] for gap in chosen), self.max_per_net)[: self.k]
         return sorted(near, key=self._distance)
@@ -287,8 +287,8 @@ def crc32c(data: bytes) -> int:
 
 
 EXEMPT_NETS = tuple(
-    ip_network(one)
-    for one in (
+    ip_network(network)
+    for network in (
         "10.0.0.0/8",
         "100.64.0.0/10",
         "127.0.0.0/8",

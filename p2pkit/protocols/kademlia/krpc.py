@@ -291,7 +291,7 @@ def _read_want(a: Fields) -> tuple[bytes, ...]:
     want = a.get(b"want")
     if type(want) is not list:
         return ()
-    return tuple([one for one in want[:4] if one in (b"n4", b"n6")])
+    return tuple([family for family in want[:4] if family in (b"n4", b"n6")])
 
 
 def _read_contacts(r: Fields, key: bytes, size: int) -> tuple[Contact, ...]:

@@ -130,7 +130,9 @@ class Maintenance:
         self.node._async_tasks.spawn(self._retry(address))
 
     def _reachable(self) -> set[Address]:
-        return {one.contact.address for one in self.node.peers.table if not one.misses}
+        return {
+            entry.contact.address for entry in self.node.peers.table if not entry.misses
+        }
 
     async def round(self) -> int:
         """Ping questionable and idle contacts, refresh, and return the table's size."""

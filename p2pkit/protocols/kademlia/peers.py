@@ -223,7 +223,9 @@ class _ClientPacer:
         now = ctx.now()
         hosts = [entry.contact.address[0] for entry in self._peers.table]
         cost_s = queries * (1 + hosts.count(ctx.me.address[0])) / _CLIENT_QUERIES_PER_S
-        self._paid_s = {one: at_s for one, at_s in self._paid_s.items() if at_s > now}
+        self._paid_s = {
+            client: at_s for client, at_s in self._paid_s.items() if at_s > now
+        }
         paid_s = self._paid_s.get(host, now) + cost_s
         self._paid_s[host] = min(paid_s, now + _CLIENT_BURST_S + _CLIENT_PERIOD_S)
 

@@ -80,13 +80,13 @@ class RoutingTable:
 
         The id `but` is excluded. Usually the bucket that covers the target suffices.
         """
-        found = self.bucket(target).good(but)
-        if len(found) < count:
+        contacts = self.bucket(target).good(but)
+        if len(contacts) < count:
             for bucket in self._other_buckets(target):
-                found += bucket.good(but)
-                if len(found) >= count:
+                contacts += bucket.good(but)
+                if len(contacts) >= count:
                     break
-        by_distance = {contact.id ^ target: contact for contact in found}
+        by_distance = {contact.id ^ target: contact for contact in contacts}
         return [by_distance[gap] for gap in sorted(by_distance)[:count]]
 
     def _other_buckets(self, target: int) -> Iterator[KBucket]:
@@ -96,9 +96,9 @@ class RoutingTable:
         that follow; if not, it is farther than all of them.
         """
         buckets = self.buckets
-        at = self.index(target)
-        farther = buckets[:at]
-        for index in range(at + 1, len(buckets)):
+        covering = self.index(target)
+        farther = buckets[:covering]
+        for index in range(covering + 1, len(buckets)):
             if (self.own ^ target) >> (ID_BITS - 1 - index) & 1:
                 yield buckets[index]
             else:

@@ -92,7 +92,7 @@ class Storage:
         peers.pop(peer, None)
         peers[peer] = now
         if limit := self.config.max_peers_per_net:
-            same_net = [one for one in peers if net_of(one[0]) == net_of(peer[0])]
+            same_net = [other for other in peers if net_of(other[0]) == net_of(peer[0])]
             if len(same_net) > limit:
                 del peers[same_net[0]]
         if len(peers) > self.config.max_peers:
@@ -109,13 +109,19 @@ class Storage:
         """Return the peers of a torrent, the most recently announced first."""
         oldest = now - self.config.peer_expire_s
         peers = self.peers.get(infohash, {})
-        return [peer for peer, at in reversed(peers.items()) if at > oldest]
+        return [
+            peer
+            for peer, announced_s in reversed(peers.items())
+            if announced_s > oldest
+        ]
 
     def infohashes(self, now: float) -> list[int]:
         """Return the infohashes that peers are known for."""
         oldest = now - self.config.peer_expire_s
-        latest = ((key, next(reversed(x.values()))) for key, x in self.peers.items())
-        return [infohash for infohash, at in latest if at > oldest]
+        latest = (
+            (key, next(reversed(peers.values()))) for key, peers in self.peers.items()
+        )
+        return [infohash for infohash, announced_s in latest if announced_s > oldest]
 
     def error_for(self, item: m.Item, cas: int | None, now: float) -> int | None:
         """Return the error code that rejects `item`, or None if it may be stored."""
@@ -167,7 +173,9 @@ class Storage:
             del self.items[target]
         oldest = now - self.config.peer_expire_s
         for infohash, peers in list(self.peers.items()):
-            for peer in [peer for peer, at in peers.items() if at <= oldest]:
+            for peer in [
+                peer for peer, announced_s in peers.items() if announced_s <= oldest
+            ]:
                 del peers[peer]
             if not peers:
                 del self.peers[infohash]
@@ -470,15 +478,15 @@ class Replication:
                 near = self.node.peers.table.closest(target, k)
                 if contact not in near:
                     continue
-                closer = [one for one in near if one.id ^ target < own ^ target]
+                closer = [peer for peer in near if peer.id ^ target < own ^ target]
                 if contact == near[-1] and len(near) == k > len(closer):
                     continue  # with us, k nodes are closer
                 arrivals = [
-                    one for one in self._arrivals.get(target, ()) if one in near
+                    peer for peer in self._arrivals.get(target, ()) if peer in near
                 ]
                 self._arrivals[target] = list(dict.fromkeys([*arrivals, contact]))
                 if target not in self.timers:
-                    turn = len([one for one in closer if one != contact])
+                    turn = len([peer for peer in closer if peer != contact])
                     check = partial(self._queue_check, target)
                     self._schedule(target, REPAIR_DELAY_S + turn * TURN_S, check)
 
@@ -535,12 +543,12 @@ class Replication:
         holds = partial(self.values.holds_query, item)
         walk = await start_walk(node, item.target, holds, take)
         near, we_hold = walk.holders()
-        peers = [one.contact for one in near]
+        peers = [peer.contact for peer in near]
         age_s = int(node.ctx.now() - held.put_s)
         put = partial(self.values.put_query, item=item, age_s=age_s)
         we_keep = we_hold or node.has_left or not self._can_replace_us(peers)
-        lacking = [one for one in near if one.contact.id not in have]
-        # Before we drop our copy all are sent it, because theirs may expire sooner.
+        lacking = [peer for peer in near if peer.contact.id not in have]
+        # Before dropping our copy, send it to all of them: theirs may expire sooner.
         taken = await result_of(partial(walk.store, lacking if we_keep else near, put))
         if not we_keep and await self._do_all_return(peers, item):
             items = node.storage.items
@@ -554,8 +562,8 @@ class Replication:
         In an overlay of fewer than k subnets, more than half of those are enough.
         """
         k = self.config.k
-        known = [self.node.ctx.me, *(one.contact for one in self.node.peers.table)]
-        all_subnets = {net_of(one.address[0]) for one in known}
+        known = [self.node.ctx.me, *(entry.contact for entry in self.node.peers.table)]
+        all_subnets = {net_of(contact.address[0]) for contact in known}
         subnets = {net_of(peer.address[0]) for peer in peers}
         return len(peers) >= k and len(subnets) > min(k, len(all_subnets)) / 2
 
@@ -579,7 +587,9 @@ class Replication:
         return reply
 
     async def _republish_due(self) -> None:
-        due = [self.published[one] for one in self.due if one in self.published]
+        due = [
+            self.published[target] for target in self.due if target in self.published
+        ]
         self.due.clear()
         await self._run_limited(self._republish, due, MAX_CONCURRENT)
         self.timers.pop("due", None)

@@ -119,7 +119,7 @@ class Walk:
             return
         self.overdue.discard(peer)
         try:
-            found = self.on_reply is not None and self.on_reply(reply)
+            is_done = self.on_reply is not None and self.on_reply(reply)
         except RemoteProtocolError:
             self._rejected += 1
             self._on_failure(peer)
@@ -129,7 +129,7 @@ class Walk:
         named = self.node.peers.valid_contacts(reply.contacts)
         self.has_reply = True
         self.lookup.on_reply(peer, named, self.node.ctx.now())
-        if found:
+        if is_done:
             self._end()
         else:
             self._step()
@@ -172,7 +172,7 @@ class Walk:
         lookup = self.lookup
         peers = self.node.peers
         operation.steps = lookup.steps()
-        responders = [one.contact for one in lookup.asked if one.state is ANSWERED]
+        responders = [peer.contact for peer in lookup.asked if peer.state is ANSWERED]
         del responders[:-MAX_CONFIRMATIONS]
 
         def failed() -> None:
@@ -187,8 +187,9 @@ class Walk:
         # If nothing has arrived since a failed request was sent, our own connection
         # may have gone down meanwhile: a peer that responded must respond again.
         is_silent = lookup.done and any(
-            one.state is FAILED and peers.heard_s <= one.asked_s < one.ended_s
-            for one in lookup.asked
+            candidate.state is FAILED
+            and peers.heard_s <= candidate.asked_s < candidate.ended_s
+            for candidate in lookup.asked
         )
         if self.is_cut_off:
             failed()

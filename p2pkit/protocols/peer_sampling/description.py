@@ -31,9 +31,9 @@ OFFERED = "entry offered to it"
 def sample(node: Actor, count: int = 1) -> Script:
     """Find random nodes, each at the end of a random walk."""
     require_between("count", count, 1, 100)
-    found = yield node.sample(count)
-    expect(found, f"no random walk of {node} returned")
-    return f"{node} sampled {', '.join(node.stage.name_of(one) for one in found)}."
+    peers = yield node.sample(count)
+    expect(peers, f"no random walk of {node} returned")
+    return f"{node} sampled {', '.join(node.stage.name_of(peer) for peer in peers)}."
 
 
 def _look(node: Cyclon) -> Look:
@@ -44,23 +44,25 @@ def _look(node: Cyclon) -> Look:
         if isinstance(asked.message, Exchange):
             trails.append(Trail((me, asked.to), "shuffle", SHUFFLE))
             offered = (peer for peer, _ in asked.message.entries if peer != me)
-            trails += [Trail((asked.to, one), "", OFFERED, True) for one in offered]
+            trails += [Trail((asked.to, peer), "", OFFERED, True) for peer in offered]
     sees = dict.fromkeys(node.view.ages, IN_VIEW)
     return Look("gray", trails=trails, sees=sees, data=me)
 
 
 def _combine(overview: Overview) -> dict[str, Look]:
     """Count the views that list each node, and mark the entries of dead nodes."""
-    listed = Counter(peer for x in overview.looks.values() for peer in x.sees or ())
-    alive = {one.data for one in overview.looks.values()}
+    listed = Counter(
+        peer for look in overview.looks.values() for peer in look.sees or ()
+    )
+    alive = {look.data for look in overview.looks.values()}
     looks = {
         name: look._replace(
             badge=str(listed[look.data]),
-            cells=[IN_VIEW if one in alive else DEAD for one in look.sees or ()],
+            cells=[IN_VIEW if peer in alive else DEAD for peer in look.sees or ()],
         )
         for name, look in overview.looks.items()
     }
-    degrees = sorted(listed[one.data] for one in looks.values())
+    degrees = sorted(listed[look.data] for look in looks.values())
     bars = dict(Counter(f"listed by {count}" for count in degrees))
     first = next(iter(looks))
     return looks | {first: looks[first]._replace(values=bars)}
@@ -76,7 +78,7 @@ def _check_view(node: Actor) -> Script:
     """Fail unless the view holds only running nodes, and random walks return."""
     stage = node.stage
     view = (yield node.inspect())["view"]
-    dead = {tuple(peer) for peer, _ in view} - {one.address for one in stage.alive}
+    dead = {tuple(peer) for peer, _ in view} - {peer.address for peer in stage.alive}
     names = ", ".join(sorted(map(stage.name_of, dead)))
     expect(not dead, f"its view still holds {names}")
     yield from sample(node)

@@ -23,8 +23,8 @@ _COLORS = BROADCAST_COLORS | {MISSING: "yellow", "eager": "blue", "lazy": "gray"
 
 
 def _look(node: Plumtree) -> Look:
-    kinds = Counter(one.kind for one in node.neighbors())
-    is_missing = any(len(one.missing) for one in node.spreading.by_topic.values())
+    kinds = Counter(edge.kind for edge in node.neighbors())
+    is_missing = any(len(tree.missing) for tree in node.spreading.by_topic.values())
     links = {kind: kinds[kind] / 2 for kind in ("eager", "lazy")}  # each has two ends
     return Look(MISSING if is_missing else "", values=links)
 

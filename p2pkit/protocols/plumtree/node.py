@@ -167,9 +167,9 @@ class Trees:
         self.announcements.stop()
 
     def _resend(self, peer: Address, number: bytes | None) -> None:
-        found = None if number is None else self.cache.get(number)
-        if found is not None:
-            self.send(peer, msgspec.structs.replace(found, hops=next_hop(found.hops)))
+        cached = None if number is None else self.cache.get(number)
+        if cached is not None:
+            self.send(peer, msgspec.structs.replace(cached, hops=next_hop(cached.hops)))
         elif number in self.seen or (number and len(self.seen) == self.seen.limit):
             self.ctx.emit(NOT_CACHED)
 
@@ -205,10 +205,10 @@ class Trees:
         trees = self.by_topic
         now = self.ctx.now()
         config = self.config
-        others = [one for one in self._used_s if one not in self.topics]
+        others = [name for name in self._used_s if name not in self.topics]
         idle_since_s = now - config.recall_s - config.graft_s  # no message is under way
-        spare = [one for one in others if trees[one].left_until_s is not None]
-        spare += [one for one in others if self._used_s[one] < idle_since_s]
+        spare = [name for name in others if trees[name].left_until_s is not None]
+        spare += [name for name in others if self._used_s[name] < idle_since_s]
         if is_needed or topic == BROADCAST_TOPIC:
             spare += others
         if spare:
@@ -279,8 +279,12 @@ class Plumtree(HyParView):
     def inspect(self) -> dict[str, Any]:
         """Return the views and, by topic, the links of each tree."""
         trees = {
-            topic: {"eager": [*one.eager], "lazy": one.lazy, "away": [*one.left_peers]}
-            for topic, one in self.spreading.by_topic.items()
+            topic: {
+                "eager": [*tree.eager],
+                "lazy": tree.lazy,
+                "away": [*tree.left_peers],
+            }
+            for topic, tree in self.spreading.by_topic.items()
         }
         return {**super().inspect(), "trees": trees, "topics": [*self.spreading.topics]}
 
@@ -313,7 +317,7 @@ class MessageCache:
     def since(self, at_s: float) -> list[tuple[bytes, m.Gossip]]:
         """Return up to `MAX_ANNOUNCED` messages cached since `at_s`, newest first."""
         newest = islice(reversed(self._messages.items()), m.MAX_ANNOUNCED)
-        came = takewhile(lambda one: one[1][1] >= at_s, newest)
+        came = takewhile(lambda cached: cached[1][1] >= at_s, newest)
         return [(number, message) for number, (message, _) in came]
 
 
@@ -334,7 +338,7 @@ class Announcements:
 
     def forget(self, peer: Address) -> None:
         """Discard the announcements queued for a departed neighbor."""
-        for key in [one for one in self._queued if one[0] == peer]:
+        for key in [key for key in self._queued if key[0] == peer]:
             del self._queued[key]
 
     def stop(self) -> None:

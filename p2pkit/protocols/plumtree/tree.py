@@ -71,7 +71,9 @@ class Tree:
 
     def push(self, number: bytes, message: m.Gossip, sender: Address | None) -> None:
         """Send the payload to eager neighbors, and announce it to the lazy ones."""
-        for peer in [one for one, s in self.left_peers.items() if s <= self.ctx.now()]:
+        for peer in [
+            peer for peer, s in self.left_peers.items() if s <= self.ctx.now()
+        ]:
             del self.left_peers[peer]
             self.eager[peer] = None
         hops = next_hop(message.hops)
@@ -125,7 +127,7 @@ class Tree:
 
     def graft(self, peers: Iterable[Address], missing: bytes | None = None) -> None:
         """Make the links to `peers` eager, and request `missing` if given."""
-        for peer in [one for one in peers if missing or one not in self.eager]:
+        for peer in [peer for peer in peers if missing or peer not in self.eager]:
             self.left_peers.pop(peer, None)
             self.eager[peer] = None
             self.send(peer, m.Graft(self.topic, missing))

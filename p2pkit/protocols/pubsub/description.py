@@ -38,8 +38,8 @@ def publish(node: Actor, text: str = "hello", topic: str = TOPIC) -> Script:
     """Send a message to the subscribers of a topic."""
     stage = node.stage
     nodes = node.stage.alive
-    wants = yield [one.apply(_is_subscribed, topic) for one in nodes]
-    subscribers = [one for one, is_in in zip(nodes, wants, strict=True) if is_in]
+    wants = yield [peer.apply(_is_subscribed, topic) for peer in nodes]
+    subscribers = [peer for peer, is_in in zip(nodes, wants, strict=True) if is_in]
     number = yield node.publish(topic, text.encode())
     if not subscribers:
         return f"{node} published {text!r}, but no node subscribes to {topic}."
@@ -82,7 +82,7 @@ def _mesh_look(node: Gossipsub) -> Look:
 
 
 def _tables(node: PubSub) -> Iterator[PanelTable]:
-    subscribed = ((one,) for one in node.topics.subscribed)
+    subscribed = ((topic,) for topic in node.topics.subscribed)
     yield PanelTable("Subscriptions", ("topic",), subscribed)
     rows = ((Peer(peer), list(topics)) for peer, topics in node.topics.by_peer.items())
     yield PanelTable("Neighbors", ("peer", "topics"), rows)
@@ -93,7 +93,7 @@ def _mesh_tables(node: Gossipsub) -> Iterator[PanelTable]:
     rows = ((topic, [Peer(peer) for peer in peers]) for topic, peers in meshes)
     yield PanelTable("Mesh", ("topic", "peers"), rows)
     if node.config.scoring:
-        scores = ((Peer(link), node.score(link)) for link in node.links)
+        scores = ((Peer(peer), node.score(peer)) for peer in node.links)
         yield PanelTable("Peer scores", ("peer", "score"), scores)
     yield from _tables(node)
 

@@ -238,7 +238,7 @@ class Mesh:
         """Restore mesh degrees, prune bad peers, and expire fanouts and backoffs."""
         for topic in self.links:
             self._maintain(topic)
-        for topic in [one for one in self._published_s if one not in self.fanout]:
+        for topic in [topic for topic in self._published_s if topic not in self.fanout]:
             del self._published_s[topic]
         for topic in list(self.fanout):
             if self.ctx.now() - self._published_s[topic] > self.config.fanout_s:
@@ -335,8 +335,12 @@ class Gossip:
             self.ctx.emit(TOO_MANY_IHAVES)
             raise RemoteProtocolError("too many announcements")
         asked = self._asked.get(sender, 0)
-        unseen = (x for x in dict.fromkeys(message.ids) if x not in self.node.seen)
-        wanted = [one for one in unseen if one not in self._promises]
+        unseen = (
+            number
+            for number in dict.fromkeys(message.ids)
+            if number not in self.node.seen
+        )
+        wanted = [number for number in unseen if number not in self._promises]
         del wanted[self.config.max_ihave_ids - asked :]
         if not wanted:
             return
@@ -350,14 +354,14 @@ class Gossip:
     def on_iwant(self, sender: Address, message: messages.IWant) -> None:
         """Send the requested messages, each at most `max_resends` times per peer."""
         for number in dict.fromkeys(message.ids):
-            found = self._find(number)
-            if found is None:
+            cached = self._find(number)
+            if cached is None:
                 continue
             key = sender, number
             self._resent[key] = self._resent.get(key, 0) + 1
             if self._resent[key] > self.config.max_resends:
                 raise RemoteProtocolError("message requested too often")
-            further = msgspec.structs.replace(found, hops=next_hop(found.hops))
+            further = msgspec.structs.replace(cached, hops=next_hop(cached.hops))
             self.node.links.send(sender, further)
 
     def heartbeat(self) -> None:
@@ -408,7 +412,7 @@ class Gossip:
         )
 
     def _evict_window(self, window: dict[bytes, messages.Publish]) -> None:
-        self._cache_bytes -= sum(len(one.payload) for one in window.values())
+        self._cache_bytes -= sum(len(message.payload) for message in window.values())
         self._resent = {k: n for k, n in self._resent.items() if k[1] not in window}
 
     def _check_promises(self) -> None:
@@ -435,5 +439,5 @@ class Backoff:
 
     def expire(self) -> None:
         now = self.ctx.now()
-        for pair in [one for one, until_s in self._until_s.items() if until_s <= now]:
+        for pair in [pair for pair, until_s in self._until_s.items() if until_s <= now]:
             del self._until_s[pair]

@@ -45,7 +45,7 @@ class Scores:
         if not self.node.config.scoring:
             return 0.0
         score = sum(
-            self._topic_score(one) for one in self._topics.get(peer, {}).values()
+            self._topic_score(record) for record in self._topics.get(peer, {}).values()
         )
         same_host = sum(other[0] == peer[0] for other in self.node.links)
         colocated = max(0, same_host - self.weights.crowd_limit)
@@ -91,7 +91,7 @@ class Scores:
         self._violations = {
             p: c for p, m in self._violations.items() if (c := self._decay(m))
         }
-        for peer in [topic for topic in self._topics if topic not in self.node.links]:
+        for peer in [peer for peer in self._topics if peer not in self.node.links]:
             if self.of(peer) >= 0:
                 del self._topics[peer]
 

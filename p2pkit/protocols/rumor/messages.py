@@ -133,8 +133,8 @@ class Memory:
         if len(saved) % ID_BYTES:
             raise LocalProtocolError("the saved ids are damaged: restart without them")
         self._ids.clear()
-        for at in range(0, len(saved), ID_BYTES):
-            self._ids.put(saved[at : at + ID_BYTES], None)
+        for offset in range(0, len(saved), ID_BYTES):
+            self._ids.put(saved[offset : offset + ID_BYTES], None)
 
     def add(self, rumor: bytes) -> bool:
         """Remember a rumor; return whether it was new."""

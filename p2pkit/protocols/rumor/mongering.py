@@ -112,7 +112,9 @@ class Rumor(Rounds):
         number = self.round
         draw = self.ctx.rng.random
         hot = self.hot.items()
-        for rumor in [one for one, it in hot if it.cools(self.config, number, draw)]:
+        for rumor in [
+            rumor for rumor, state in hot if state.cools(self.config, number, draw)
+        ]:
             self.tables.cool(rumor)
         for _ in range(self.config.fanout if self.view else 0):
             peer = self.pick()

@@ -83,11 +83,11 @@ class Tables:
         known, marker, hot = saved.partition(HOT_MARKER)
         self.memory.restore(known)
         if marker:
-            for one in load(hot, list[Tell]):
-                if one.hops:
-                    self._heat(rumor_id(one.body), one, self.node.round - 1)
+            for tell in load(hot, list[Tell]):
+                if tell.hops:
+                    self._heat(rumor_id(tell.body), tell, self.node.round - 1)
                 else:
-                    self.unheard[rumor_id(one.body)] = one.body
+                    self.unheard[rumor_id(tell.body)] = tell.body
 
     def report_unsent(self) -> None:
         """Report the rumors that exist only at this node."""
@@ -101,7 +101,7 @@ class Tables:
 
     def next_to_send(self, number: int) -> list[HotRumor]:
         """Return up to `max_hot` rumors from earlier rounds; more take turns."""
-        ready = (one for one in self.hot.items() if one[1].since < number)
+        ready = (pair for pair in self.hot.items() if pair[1].since < number)
         chosen = dict(islice(ready, self.config.max_hot))
         if len(self.hot) > self.config.max_hot:
             for rumor in chosen:

@@ -35,7 +35,9 @@ MAX_CELLS = 16
 def ping(node: Actor, peer: Actor | None = None) -> Script:
     """Probe a member directly; a random one if none is chosen."""
     stage = node.stage
-    peer = peer or stage.pick(one for one in stage.alive if one.index != node.index)
+    peer = peer or stage.pick(
+        other for other in stage.alive if other.index != node.index
+    )
     took_s = yield node.ping(peer.address)
     return f"{node} pinged {peer}, which answered in {1000 * took_s:.1f} ms."
 
@@ -46,7 +48,9 @@ def publish(node: Actor, event: str = "deploy") -> Script:
     yield node.publish(event)
 
     def reached() -> set[str]:
-        return {name for name, one in stage.events(UserEvent) if one.name == event}
+        return {
+            name for name, received in stage.events(UserEvent) if received.name == event
+        }
 
     spread = yield from await_spread(stage, repr(event), reached)
     return f"{node} sent an event: {spread}."
@@ -65,14 +69,22 @@ def _answer_queries(stage: Stage) -> Script:
 def _probe_or_crash(stage: Stage) -> Script:
     """Ping a member; periodically crash the last node and wait for detection."""
     victim = stage[-1]
-    others = [one for one in stage.alive if one.index != victim.index]
+    others = [member for member in stage.alive if member.index != victim.index]
     if stage.number % CRASH_EVERY != 1 or not victim.is_alive or "down" in stage.memory:
         node = stage.pick(others)
-        return (yield from ping(node, stage.pick(x for x in others if x is not node)))
+        return (
+            yield from ping(
+                node, stage.pick(member for member in others if member is not node)
+            )
+        )
 
     def noticed() -> set[str]:
         changes = stage.events(ViewChanged)
-        return {x for x, it in changes if (it.peer, it.state) == (victim.id, "dead")}
+        return {
+            name
+            for name, change in changes
+            if (change.peer, change.state) == (victim.id, "dead")
+        }
 
     began_s = stage.memory["down"] = stage.now()
     yield victim.kill()
@@ -94,7 +106,7 @@ def _look(node: Swim) -> Look:
     sees = {member.address: str(member.state) for member in node.members} | {
         me: "alive"
     }
-    states = [sees[see] for see in sorted(sees)]
+    states = [sees[address] for address in sorted(sees)]
     trails = []
     if probe is not None and probe.helpers and not probe.is_answered:
         target = probe.member.address
@@ -105,7 +117,7 @@ def _look(node: Swim) -> Look:
         ]
         trails.append(Trail((me, target), "no ack", "orange", dashed=True))
     return Look(
-        values={one: states.count(one) for one in ("suspect", "dead")},
+        values={state: states.count(state) for state in ("suspect", "dead")},
         cells=states if len(states) <= MAX_CELLS else (),
         trails=trails,
         sees=sees,
@@ -120,16 +132,18 @@ def _serf_look(node: Serf) -> Look:
 
 def _mark_event(overview: Overview) -> dict[str, Look]:
     """Color the members by the user event with the highest Lamport time."""
-    newest = max((x.data for x in overview.looks.values() if x.data), default=None)
+    newest = max(
+        (look.data for look in overview.looks.values() if look.data), default=None
+    )
     if newest is None:
         return {}
     time, title, payload = newest
     event = UserEvent(title, payload, time)
     arrivals = [record for record in overview.records if record.event == event]
-    holders = sum(one.data == newest for one in overview.looks.values())
+    holders = sum(look.data == newest for look in overview.looks.values())
     # The earliest arrival is the sender's only if no record has been dropped.
     is_complete = len(arrivals) >= holders
-    sender = min(arrivals, key=lambda one: one.at_s).node if is_complete else None
+    sender = min(arrivals, key=lambda record: record.at_s).node if is_complete else None
     looks = {}
     for name, look in overview.looks.items():
         if look.data != newest:
@@ -158,7 +172,9 @@ def _check_members(node: Actor) -> Script:
     stage = node.stage
     rows = yield node.list_members()
     listed = {tuple(row["address"]) for row in rows if row["state"] == "alive"}
-    wrong = sorted(map(stage.name_of, listed ^ {one.address for one in stage.alive}))
+    wrong = sorted(
+        map(stage.name_of, listed ^ {member.address for member in stage.alive})
+    )
     expect(not wrong, f"it is wrong about whether {', '.join(wrong)} is alive")
 
 

@@ -110,7 +110,7 @@ class Detector:
             return
         helpers = node.members.sample(
             node.config.helpers,
-            lambda one: one.state is State.ALIVE and one is not target,
+            lambda member: member.state is State.ALIVE and member is not target,
         )
         probe.helpers = len(helpers)
         sources = node.pings.waiting[probe.seq].sources

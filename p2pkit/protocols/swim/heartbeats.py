@@ -87,11 +87,13 @@ class Heartbeats(Protocol):
 
     def neighbors(self) -> Iterator[Edge]:
         """Yield the members whose heartbeats arrive."""
-        return (Edge("member", Contact(i, at)) for at, i in self.ids.items())
+        return (Edge("member", Contact(i, address)) for address, i in self.ids.items())
 
     def inspect(self) -> dict[str, Any]:
         """Return the time of each member's last heartbeat, in seconds of the run."""
-        return {"heard": {format_address(at): s for at, s in self.heard.items()}}
+        return {
+            "heard": {format_address(address): s for address, s in self.heard.items()}
+        }
 
     def stop(self) -> None:
         """Stop sending heartbeats."""
@@ -100,7 +102,9 @@ class Heartbeats(Protocol):
     def _on_period(self) -> None:
         """Remove the members that timed out, and send heartbeats to the others."""
         oldest_s = self.ctx.now() - self.config.silence_s
-        for address in [one for one, at in self.heard.items() if at < oldest_s]:
+        for address in [
+            peer for peer, heard_s in self.heard.items() if heard_s < oldest_s
+        ]:
             self._report(address, "dead")
             del self.heard[address]
             self.ids.pop(address, None)
@@ -109,7 +113,11 @@ class Heartbeats(Protocol):
         self.timer = self.ctx.after(self.config.period_s, self._on_period)
 
     def _add_members(self, known: tuple[Address, ...]) -> None:
-        new = [one for one in known if one not in {self.ctx.me.address, *self.heard}]
+        new = [
+            address
+            for address in known
+            if address not in {self.ctx.me.address, *self.heard}
+        ]
         if len(self.heard) + len(new) >= self.config.max_members:
             self.ctx.emit(Dropped("a new member", "raise max_members"))
             raise RemoteProtocolError("too many members")

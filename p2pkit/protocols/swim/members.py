@@ -100,10 +100,10 @@ class Members:
     def add(self, member: Member) -> None:
         """Insert a member at a random position; if full, evict the longest dead."""
         if len(self.order) >= self.limit:
-            gone = [one for one in self.order if not one.is_up]
+            gone = [other for other in self.order if not other.is_up]
             if not gone:
                 raise RemoteProtocolError("too many members")
-            self.forget(min(gone, key=lambda one: one.changed_s))
+            self.forget(min(gone, key=lambda other: other.changed_s))
         self.by_name[member.name] = member
         self.order.insert(self.rng.randrange(len(self.order) + 1), member)
         self.per_address[member.address] += 1
@@ -118,8 +118,8 @@ class Members:
 
     def forget_before(self, oldest_s: float) -> None:
         """Remove the members that died or left before `oldest_s`."""
-        for one in [m for m in self if not m.is_up and m.changed_s < oldest_s]:
-            self.forget(one)
+        for member in [m for m in self if not m.is_up and m.changed_s < oldest_s]:
+            self.forget(member)
 
     def change(self, member: Member, state: State, number: int, now: float) -> None:
         """Set a member's state and incarnation number."""
@@ -138,11 +138,11 @@ class Members:
         """Return up to `count` random members that satisfy `fits`."""
         draws = DRAWS_PER_MEMBER * count
         picked = self.rng.choices(self.order, k=draws) if self.order else []
-        found = [*{one.name: one for one in picked if fits(one)}.values()]
-        if len(found) < count:
-            fitting = [one for one in self.order if fits(one)]
+        chosen = [*{member.name: member for member in picked if fits(member)}.values()]
+        if len(chosen) < count:
+            fitting = [member for member in self.order if fits(member)]
             return self.rng.sample(fitting, min(count, len(fitting)))
-        return found[:count]
+        return chosen[:count]
 
     def _release_address(self, member: Member) -> None:
         self.per_address[member.address] -= 1

@@ -280,7 +280,9 @@ class Swim(Protocol):
         dead = m.Dead(self.own.incarnation, self.name, self.name)
         messages = (*self.delegate.leave_messages(), dead)
         leave = m.Compound(messages) if len(messages) > 1 else dead
-        for member in self.members.sample(MAX_LEAVE_TARGETS, lambda one: one.is_up):
+        for member in self.members.sample(
+            MAX_LEAVE_TARGETS, lambda member: member.is_up
+        ):
             self.ctx.send(member.address, leave)
         for part in (self.detector, self.gossip, self.sync, self.joining, self.beliefs):
             part.stop()
@@ -309,7 +311,7 @@ class Swim(Protocol):
         """Synchronize with a random member; resolves to the number that are up."""
         operation: Operation[int] = Operation("maintain")
         self.rejoiner.retry()
-        some = self.members.sample(1, lambda one: one.is_up)
+        some = self.members.sample(1, lambda member: member.is_up)
         for member in some:
             self.sync.exchange(member.address, lambda _: operation.finish(self.size))
         if not some:
@@ -330,7 +332,7 @@ class Swim(Protocol):
         me = self.ctx.me.address
         own = {"name": self.name, "address": me, "state": "alive"}
         rows = [own | {"incarnation": self.own.incarnation}]
-        for member in sorted(self.members, key=lambda one: one.name):
+        for member in sorted(self.members, key=lambda member: member.name):
             row = {
                 "name": member.name,
                 "address": member.address,

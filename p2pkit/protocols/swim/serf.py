@@ -290,7 +290,7 @@ class SerfDelegate(Delegate):
         self.intents.catch_up(remote.l_time)
         self.events.catch_up(remote.event_l_time)
         self.queries.catch_up(remote.query_l_time)
-        left = {decode_text(one, b.MAX_NAME_BYTES) for one in remote.left_members or ()}
+        left = {decode_text(raw, b.MAX_NAME_BYTES) for raw in remote.left_members or ()}
         for name, time in read_times(bytes(remote.status_l_times)).items():
             self._on_intent(name, time, leaves=name in left)
         if joining and not self.is_synced:
@@ -358,11 +358,13 @@ class SerfDelegate(Delegate):
         some expressions take practically forever to match.
         """
         tags = dict(self.node.config.tags)
-        for one in filters:
-            kind = (data := from_raw(one, MAX_BYTES))[:1]
+        for raw_filter in filters:
+            kind = (data := from_raw(raw_filter, MAX_BYTES))[:1]
             body = data[1:]
             if kind == b"\0":
-                names = [decode_text(x, b.MAX_NAME_BYTES) for x in read_names(body)]
+                names = [
+                    decode_text(name, b.MAX_NAME_BYTES) for name in read_names(body)
+                ]
                 passes = self.node.name in names
             else:
                 tag = read_tag(body)
@@ -442,28 +444,28 @@ class Serf(Swim):
 
     def save(self) -> bytes:
         """Return the membership list, with serf's state in place of the user state."""
-        it = self.delegate
-        clocks = (it.intents, it.events, it.queries)
-        recent = [*it.recent.items()]
-        state = encode(SavedState(clocks, recent, it.replies, it.is_synced))
+        delegate = self.delegate
+        clocks = (delegate.intents, delegate.events, delegate.queries)
+        recent = [*delegate.recent.items()]
+        state = encode(SavedState(clocks, recent, delegate.replies, delegate.is_synced))
         return self.codec.encode(replace(self.sync.table(), user_state=state))
 
     def restore(self, saved: bytes) -> None:
         """Load what `save` returned."""
         super().restore(saved)
-        it = self.delegate
+        delegate = self.delegate
         data = load_table(saved).user_state
         if data[:1] == bytes((TYPE_IDS[StateBody],)):  # only a push/pull's state
             old = unpack(data)
-            it.events.time = it.events.first_time = old.event_l_time
-            it.intents.time = old.l_time
-            it.queries.time = old.query_l_time
+            delegate.events.time = delegate.events.first_time = old.event_l_time
+            delegate.intents.time = old.l_time
+            delegate.queries.time = old.query_l_time
         elif data:
             state = load(data, SavedState)
-            it.intents, it.events, it.queries = state.clocks
-            it.replies = state.replies
-            it.is_synced = state.is_synced
-            it.recent.update(state.recent)
+            delegate.intents, delegate.events, delegate.queries = state.clocks
+            delegate.replies = state.replies
+            delegate.is_synced = state.is_synced
+            delegate.recent.update(state.recent)
 
     def stop(self) -> None:
         """Leave, and report our events that no member is known to have."""

@@ -61,7 +61,7 @@ class Sync:
         self.timer = self.ctx.after(self.ctx.rng.uniform(0, base_s), self._on_period)
 
     def stop(self) -> None:
-        ours = (one.timer for one in self.outbound.values())
+        ours = (exchange.timer for exchange in self.outbound.values())
         for timer in (self.timer, *self.inbound.values(), *ours):
             timer.cancel()
 
@@ -160,7 +160,9 @@ class Sync:
     def _on_period(self) -> None:
         node = self.node
         node.members.forget_before(self.ctx.now() - node.config.forget_s)
-        for member in node.members.sample(1, lambda one: one.state is State.ALIVE):
+        for member in node.members.sample(
+            1, lambda member: member.state is State.ALIVE
+        ):
             self.exchange(member.address, lambda _: None)
         wait_s = period_s(node.config.push_pull_s, node.size)
         self.timer = self.ctx.after(wait_s, self._on_period)
@@ -254,7 +256,7 @@ class Joiner:
         """Run a push/pull with all contacts; one success is enough."""
         node = self.node
         addresses = list(dict.fromkeys([*contacts, *self.saved_peers]))
-        addresses = [one for one in addresses if one != node.ctx.me.address]
+        addresses = [address for address in addresses if address != node.ctx.me.address]
         left = len(addresses)
         joined = not addresses
 
@@ -297,8 +299,8 @@ class Joiner:
         """
         node = self.node
         sync = partial(node.sync.exchange, address, lambda _: None)
-        there = (one for one in node.members if one.address == address)
-        member = max(there, key=lambda one: one.changed_s, default=None)
+        there = (member for member in node.members if member.address == address)
+        member = max(there, key=lambda member: member.changed_s, default=None)
         if member is None:
             sync()
         elif member.state is State.LEFT:

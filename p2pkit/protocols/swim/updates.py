@@ -279,7 +279,7 @@ class Admission:
     def _evict_dead(self, address: Address) -> None:
         """Evict the longest-dead member at an address, or raise if all are up."""
         here = (member for member in self.node.members if member.address == address)
-        former = [one for one in here if not one.is_up]
+        former = [member for member in here if not member.is_up]
         if not former:
             raise RemoteProtocolError("too many names at one address")
-        self.node.members.forget(min(former, key=lambda one: one.changed_s))
+        self.node.members.forget(min(former, key=lambda member: member.changed_s))

@@ -51,10 +51,10 @@ class MemberlistCodec:
 
 def decompress(body: bytes, max_bytes: int) -> bytes:
     """Decompress the body of a compress message, up to `max_bytes`."""
-    found = kind.compressed(body)
-    if found.algo != 0:
+    compressed = kind.compressed(body)
+    if compressed.algo != 0:
         raise RemoteProtocolError("unknown compression")
-    return lzw_decompress(from_raw(found.buf, len(body)), max_bytes)
+    return lzw_decompress(from_raw(compressed.buf, len(body)), max_bytes)
 
 
 def _verify_checksum(data: bytes) -> bytes:
@@ -65,11 +65,11 @@ def _verify_checksum(data: bytes) -> bytes:
 
 def _split_compound(data: bytes) -> list[bytes]:
     count = data[1] if len(data) > 1 else 0
-    at = 2 + 2 * count
+    start = 2 + 2 * count
     lengths = [int.from_bytes(data[2 * i + 2 : 2 * i + 4], "big") for i in range(count)]
-    if not count or at + sum(lengths) > len(data):
+    if not count or start + sum(lengths) > len(data):
         raise RemoteProtocolError("truncated compound message")
-    return [data[a:b] for a, b in pairwise(accumulate(lengths, initial=at))]
+    return [data[a:b] for a, b in pairwise(accumulate(lengths, initial=start))]
 
 
 def _decode_part(data: bytes) -> Any:
@@ -195,14 +195,14 @@ def lzw_decompress(data: bytes, max_bytes: int) -> bytes:
     """
     out = bytearray()
     table = _LzwTable(out)
-    bits = held = at = 0
+    bits = held = offset = 0
     while True:
         while bits < table.width:
-            if at == len(data):
+            if offset == len(data):
                 raise RemoteProtocolError("truncated compressed message")
-            held |= data[at] << bits
+            held |= data[offset] << bits
             bits = bits + 8
-            at = at + 1
+            offset = offset + 1
         code = held & (1 << table.width) - 1
         held = held >> table.width
         bits = bits - table.width

@@ -87,5 +87,7 @@ class Allocation:
 
     def expire(self, now_s: float) -> None:
         self.permitted = {host: s for host, s in self.permitted.items() if s > now_s}
-        self.channels = {n: one for n, one in self.channels.items() if one[1] > now_s}
+        self.channels = {
+            n: binding for n, binding in self.channels.items() if binding[1] > now_s
+        }
         self.channel_of = {peer: number for number, (peer, _) in self.channels.items()}

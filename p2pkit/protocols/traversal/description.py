@@ -51,8 +51,8 @@ SHOWN_CALLS = 4
 def discover(node: Actor, server: Actor | None = None) -> Script:
     """Ask a STUN server for this node's public address; n00 if none is chosen."""
     server = server or node.stage[0]
-    found = yield node.discover(server.address)
-    return f"{server} sees {node} at {format_address(found.outside)}."
+    discovered = yield node.discover(server.address)
+    return f"{server} sees {node} at {format_address(discovered.outside)}."
 
 
 def _server_tables(node: Turn | Any) -> Iterator[PanelTable]:
@@ -131,7 +131,9 @@ class Phone(Protocol):
 def call(node: Actor, peer: Actor | None = None) -> Script:
     """Reach a peer through the NATs; a random one if none is chosen."""
     stage = node.stage
-    peer = peer or stage.pick(one for one in stage.alive if one.index != node.index)
+    peer = peer or stage.pick(
+        other for other in stage.alive if other.index != node.index
+    )
     yield node.ring(peer.address)
     is_relayed = yield node.apply(_is_relayed, peer.address)
     how = "through a TURN relay" if is_relayed else "directly"
@@ -147,10 +149,12 @@ def _discover_nats(stage: Stage) -> Script:
 
 
 def _discover_nat(node: TraversalWrapper, server: Address) -> Operation[Any]:
-    found = node.traversal_discover(server)
+    discovery = node.traversal_discover(server)
     phone = node._layer.protocol
-    found.then(lambda it: setattr(phone, "nat", "" if it.error else it.result.kind))
-    return found
+    discovery.then(
+        lambda ended: setattr(phone, "nat", "" if ended.error else ended.result.kind)
+    )
+    return discovery
 
 
 def _look(node: TraversalWrapper) -> Look:
@@ -178,9 +182,13 @@ def _look(node: TraversalWrapper) -> Look:
 def _combine(overview: Overview) -> dict[str, Look]:
     lines = {PUBLIC: (-1, -1, 1, -1), SYMMETRIC: (1.3, -0.7, 1.3, 1.3)}
     left = -1.3, -0.7, -1.3, 1.3
-    looks = line_up(overview, lambda x: lines.get(str(x.color), left))
-    calls = [(*one, name) for name, x in overview.looks.items() for one in x.data or ()]
-    for _, trail, name in sorted(calls, key=lambda one: one[0])[-SHOWN_CALLS:]:
+    looks = line_up(overview, lambda look: lines.get(str(look.color), left))
+    calls = [
+        (*call, name)
+        for name, look in overview.looks.items()
+        for call in look.data or ()
+    ]
+    for _, trail, name in sorted(calls, key=lambda call: call[0])[-SHOWN_CALLS:]:
         looks[name] = looks[name]._replace(trails=[*looks[name].trails, trail])
     return looks
 

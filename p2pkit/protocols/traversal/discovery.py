@@ -97,20 +97,20 @@ class Discovery:
         self.operation.fail(RemoteProtocolError(reason))
 
     def _on_answer(self, sender: Address, answer: Binding) -> None:
-        seen = answer.address(Attribute.XOR_MAPPED_ADDRESS)
+        mapped = answer.address(Attribute.XOR_MAPPED_ADDRESS)
         its_round, change = answer.tid[12:14]
         if change:
             if self.rounds < ROUNDS:
                 self.unfiltered.add(sender)
-        elif seen == self.socket.address:
-            self.operation.finish(Discovered(seen, "public"))
+        elif mapped == self.socket.address:
+            self.operation.finish(Discovered(mapped, "public"))
         elif its_round == ROUNDS:
-            self.operation.finish(Discovered(self.mapped, self._nat_type(seen)))
+            self.operation.finish(Discovered(self.mapped, self._nat_type(mapped)))
         elif answer.get(Attribute.OTHER_ADDRESS) is None:
-            self.operation.finish(Discovered(seen, "unknown"))
+            self.operation.finish(Discovered(mapped, "unknown"))
         elif its_round == self.rounds:
             self.other = answer.address(Attribute.OTHER_ADDRESS)
-            self.mapped = seen
+            self.mapped = mapped
             self.rounds = self.rounds + 1
             self.last_reply_s = self.ctx.now()
 

@@ -138,7 +138,7 @@ class Layer:
         if isinstance(message, m.Punch):
             self.punching.on_punch(route, message)
             proven = route if message.echo else None
-            for stray in [one for one in self.unidentified if one[0] == proven]:
+            for stray in [stray for stray in self.unidentified if stray[0] == proven]:
                 self.unidentified.remove(stray)
                 self.ctx.after(0.0, partial(self._from_peer, *stray))
         elif isinstance(message, CONTROL_MESSAGES) or self.protocol.carrier == (

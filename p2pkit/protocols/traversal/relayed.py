@@ -65,7 +65,7 @@ class TurnClient:
         is_asked = peer in self._expected
         self._expected.put(peer, then)
         if self.server is None:
-            self.server = min(relays, key=lambda one: self._failed.get(one, -inf))
+            self.server = min(relays, key=lambda relay: self._failed.get(relay, -inf))
             udp = {Attribute.REQUESTED_TRANSPORT: UDP << 24}
             self._request(stun.Allocate, udp, self._on_allocated)
         elif self.address is not None and not is_asked:

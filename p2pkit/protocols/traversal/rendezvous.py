@@ -67,9 +67,12 @@ class Rendezvous:
     def _sample_relays(self) -> tuple[Address, ...]:
         known = list(self.reachable)
         drawn = self.ctx.rng.sample(known, min(RELAYS_OFFERED, len(known)))
-        for gone in [one for one in drawn if self._public_address(one) is None]:
+        for gone in [relay for relay in drawn if self._public_address(relay) is None]:
             del self.reachable[gone]
-        return (*(one for one in drawn if one in self.reachable), self.ctx.me.address)
+        return (
+            *(relay for relay in drawn if relay in self.reachable),
+            self.ctx.me.address,
+        )
 
 
 class Registration:
@@ -101,5 +104,5 @@ class Registration:
             self.ctx.after(self._wait_s, self._retry)
 
     def _register(self) -> None:
-        for one in sorted(self.silent):
-            self.ctx.send(one, m.Register(self.ctx.me.address))
+        for server in sorted(self.silent):
+            self.ctx.send(server, m.Register(self.ctx.me.address))

@@ -179,7 +179,9 @@ class Streams:
         if stream is not None:
             stream.receive(message)
         elif is_opening and len(self.ends) < MAX_STREAMS:
-            port = next(one for one in self._ports if (peer[0], one) not in self.open)
+            port = next(
+                port for port in self._ports if (peer[0], port) not in self.open
+            )
             self._add(peer, number, (peer[0], port)).receive(message)
         else:
             self.transmit(peer, StreamReset(number))

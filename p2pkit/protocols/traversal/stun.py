@@ -66,7 +66,9 @@ class Attribute(IntEnum):
 
 
 KNOWN_ATTRIBUTES = frozenset(Attribute)
-XOR_ATTRIBUTES = frozenset(one for one in Attribute if one.name.startswith("XOR_"))
+XOR_ATTRIBUTES = frozenset(
+    attribute for attribute in Attribute if attribute.name.startswith("XOR_")
+)
 DIGESTS: dict[int, tuple[str, int]] = {
     Attribute.MESSAGE_INTEGRITY: ("sha1", 20),
     Attribute.MESSAGE_INTEGRITY_SHA256: ("sha256", 32),
@@ -105,7 +107,7 @@ class Stun(Message, frozen=True):
         return type(self)(kind, self.tid, _pack(values, self.tid), key, self.integrity)
 
     def get(self, name: int) -> bytes | None:
-        return next((value for one, value in self.attributes if one == name), None)
+        return next((value for kind, value in self.attributes if kind == name), None)
 
     def number(self, name: Attribute, default: int = 0) -> int:
         value = self.get(name)
@@ -115,12 +117,14 @@ class Stun(Message, frozen=True):
 
     def addresses(self, name: Attribute) -> list[Address]:
         """Return the addresses in attributes of this type; raise if there are none."""
-        values = [value for one, value in self.attributes if one == name]
-        shapes = {(one[1:2], len(one)) for one in values}
+        values = [value for kind, value in self.attributes if kind == name]
+        shapes = {(value[1:2], len(value)) for value in values}
         if not shapes or shapes - {(b"\1", 8), (b"\2", 20)}:
             raise RemoteProtocolError("malformed STUN attribute")
-        plain = [_xor_mask(name, one[2:], self.tid) for one in values]
-        return [(str(ip_address(one[2:])), int.from_bytes(one[:2])) for one in plain]
+        plain = [_xor_mask(name, value[2:], self.tid) for value in values]
+        return [
+            (str(ip_address(value[2:])), int.from_bytes(value[:2])) for value in plain
+        ]
 
     def address(self, name: Attribute) -> Address:
         return self.addresses(name)[0]
@@ -136,9 +140,9 @@ class Stun(Message, frozen=True):
     @property
     def unknown(self) -> bytes:
         """The unknown comprehension-required types, encoded for error 420."""
-        required = (one for one, _ in self.attributes if one < 0x8000)
+        required = (kind for kind, _ in self.attributes if kind < 0x8000)
         return b"".join(
-            one.to_bytes(2) for one in required if one not in KNOWN_ATTRIBUTES
+            kind.to_bytes(2) for kind in required if kind not in KNOWN_ATTRIBUTES
         )
 
     def is_signed_with(self, key: bytes) -> bool:
@@ -226,23 +230,23 @@ class StunCodec:
             raise RemoteProtocolError("not STUN")
         attributes = []
         signed = b""
-        at = HEADER_BYTES
+        offset = HEADER_BYTES
         integrity: int = Attribute.MESSAGE_INTEGRITY
-        while at < len(data):
-            name, size = struct.unpack_from("!HH", data, at)
-            value = data[at + 4 : at + 4 + size]
-            end = at + 4 + size + -size % 4
+        while offset < len(data):
+            name, size = struct.unpack_from("!HH", data, offset)
+            value = data[offset + 4 : offset + 4 + size]
+            end = offset + 4 + size + -size % 4
             if end > len(data):
                 raise RemoteProtocolError("malformed STUN attribute")
             if name == Attribute.FINGERPRINT:
-                if end < len(data) or value != _fingerprint(data[:at]):
+                if end < len(data) or value != _fingerprint(data[:offset]):
                     raise RemoteProtocolError("wrong fingerprint")
             elif not signed:  # attributes after the signature are unauthenticated
                 attributes.append((name, value))
                 if name in DIGESTS:
                     integrity = name
-                    signed = _with_length(data[:at], 4 + size)
-            at = end
+                    signed = _with_length(data[:offset], 4 + size)
+            offset = end
         kind = first & ERROR
         tid = data[4:20]
         return method(kind, tid, tuple(attributes), b"", integrity, signed)

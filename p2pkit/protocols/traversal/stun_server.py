@@ -44,8 +44,10 @@ class StunServer:
             reason = f"other={format_address(other)} needs a host and a port of its own"
             raise LocalProtocolError(reason)
         self.other = other
-        for at in (other, (other[0], self.first[1]), (self.first[0], other[1])):
-            self.sockets[at] = self.ctx.bind(at, partial(self._on_datagram, at))
+        for local in (other, (other[0], self.first[1]), (self.first[0], other[1])):
+            self.sockets[local] = self.ctx.bind(
+                local, partial(self._on_datagram, local)
+            )
 
     def answer(self, at: Address, client: Address, request: Binding) -> None:
         change = request.number(Attribute.CHANGE_REQUEST)

@@ -150,7 +150,11 @@ class TurnServer:
         return values
 
     def _open_ports(self, even: bytes | None) -> list[Allocation]:
-        """Open a relay port; for EVEN-PORT an even one, and the next if reserved."""
+        """Open a relay port.
+
+        With EVEN-PORT the port is even, and the next port is opened too if the client
+        asks to reserve it.
+        """
         count = 2 if even and even[0] & 0x80 else 1
         if len(self.allocations) + count > self.config.max_allocations:
             raise RequestRejected(508)
@@ -159,17 +163,20 @@ class TurnServer:
             opened = []
             with suppress(TransportError):
                 for port in range(first, first + count):
-                    at = str(self.host), port
-                    opened.append(Allocation(self.ctx, at, self.config.max_peers))
+                    address = str(self.host), port
+                    opened.append(Allocation(self.ctx, address, self.config.max_peers))
                 return opened
-            for one in opened:
-                one.socket.close()
+            for allocation in opened:
+                allocation.socket.close()
         raise RequestRejected(508)
 
     def _allowed_peers(self, request: Stun) -> list[Address]:
-        """Return a request's peers; reject private or loopback ones unless we are."""
+        """Return a request's peers.
+
+        A private or loopback peer is rejected unless our own address is one too.
+        """
         peers = request.addresses(Attribute.XOR_PEER_ADDRESS)
-        for host in (ip_address(one) for one, _ in peers):
+        for host in (ip_address(peer_host) for peer_host, _ in peers):
             if host.version != self.host.version:
                 raise RequestRejected(443)
             is_odd = host.is_unspecified or host.is_multicast or host.is_link_local

@@ -79,7 +79,8 @@ def apply_force(
     """Return `one` moved away from `other` by `force_s`, or toward it if negative.
 
     The paper divides a step between position and height. Here, as in serf, the position
-    takes the whole step, and the height that times the ratio of heights to distance.
+    takes the whole step, and the height changes by the step times the ratio of the
+    summed heights to the distance.
     """
     apart_s = dist(one.vector, other.vector)
     height_s = one.height_s

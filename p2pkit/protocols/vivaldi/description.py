@@ -36,7 +36,9 @@ UNIT_S = 0.08  # from the center of the picture to its edge
 def measure(node: Actor, peer: Actor | None = None) -> Script:
     """Measure the round trip to a peer and compare it with the prediction."""
     stage = node.stage
-    peer = peer or stage.pick(one for one in stage.alive if one.index != node.index)
+    peer = peer or stage.pick(
+        other for other in stage.alive if other.index != node.index
+    )
     measured_s = yield node.measure(peer.address)
     predicted_s = yield node.distance(peer.address)
     return (
@@ -48,7 +50,7 @@ def measure(node: Actor, peer: Actor | None = None) -> Script:
 def nearest(node: Actor, count: int = 3) -> Script:
     """List the peers with the shortest predicted round trips."""
     require_between("count", count, 1, 100)
-    names = [node.stage.name_of(one) for one in (yield node.nearest(count))]
+    names = [node.stage.name_of(peer) for peer in (yield node.nearest(count))]
     return f"Nearest to {node}: {', '.join(names) or 'it has met no peer yet'}."
 
 
@@ -64,15 +66,20 @@ def _grid_latency_s(a: int, b: int) -> float:
 def _look(node: Vivaldi) -> Look:
     x, y, *_ = *node.position.coordinate.vector, 0.0
     look = Look(position=(x / UNIT_S, -y / UNIT_S), group=PLANE)
-    trips = [(x.rtts_s[-1], node.distance(at), at) for at, x in node.measured.items()]
+    trips = [
+        (met.rtts_s[-1], node.distance(peer), peer)
+        for peer, met in node.measured.items()
+    ]
     if not trips:
         return look
     error_s = fmean(abs(measured - predicted) for measured, predicted, _ in trips)
     usual_s = fmean(measured for measured, *_ in trips)
     color = GOOD if error_s < usual_s / 10 else FAIR if error_s < usual_s / 4 else POOR
     springs = [
-        Trail((node.ctx.me.address, at), f"{1000 * a:.0f} ({1000 * b:.0f}) ms", PING)
-        for a, b, at in nsmallest(SPRINGS, (x for x in trips if x[1] > MIN_SPRING_S))
+        Trail((node.ctx.me.address, peer), f"{1000 * a:.0f} ({1000 * b:.0f}) ms", PING)
+        for a, b, peer in nsmallest(
+            SPRINGS, (trip for trip in trips if trip[1] > MIN_SPRING_S)
+        )
     ]
     return look._replace(color=color, values={"error": 1000 * error_s}, trails=springs)
 
@@ -83,7 +90,11 @@ def _keep_first_springs(overview: Overview) -> dict[str, Look]:
 
 def _tables(node: Vivaldi) -> Iterator[PanelTable]:
     own = node.position.coordinate
-    row = ([round(1000 * one, 1) for one in own.vector], 1000 * own.height_s, own.error)
+    row = (
+        [round(1000 * component, 1) for component in own.vector],
+        1000 * own.height_s,
+        own.error,
+    )
     yield PanelTable("Coordinate", ("position (ms)", "height (ms)", "error"), [row])
     rows = (
         (Peer(peer), 1000 * met.rtts_s[-1], 1000 * node.distance(peer))

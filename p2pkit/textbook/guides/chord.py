@@ -91,7 +91,7 @@ class _Ring:
 
     def clockwise(self, start: int) -> list[str]:
         """Return the live nodes after an id."""
-        nodes = sorted(self.stage.alive, key=lambda one: distance(start, one.id))
+        nodes = sorted(self.stage.alive, key=lambda node: distance(start, node.id))
         return [node.name for node in nodes]
 
     @property
@@ -102,8 +102,10 @@ class _Ring:
 
     def read_links(self) -> Script:
         alive = self.stage.alive
-        found = yield [node.apply(_links) for node in alive]
-        self.links = {one.name: x for one, x in zip(alive, found, strict=True)}
+        links = yield [node.apply(_links) for node in alive]
+        self.links = {
+            node.name: node_links for node, node_links in zip(alive, links, strict=True)
+        }
 
     def successor(self, name: str) -> str:
         return self.stage.name_of(self.links[name].successors[0])
@@ -113,7 +115,7 @@ class _Ring:
 
     def known_to(self, name: str) -> dict[str, int]:
         ids = [*self.links[name].successors, *self.links[name].fingers]
-        return {self.stage.name_of(one): one for one in ids}
+        return {self.stage.name_of(node_id): node_id for node_id in ids}
 
     def best_hop(self, name: str, but: Iterable[str] = ()) -> str | None:
         known = {k: x for k, x in self.known_to(name).items() if k not in but}
@@ -133,11 +135,11 @@ class _Ring:
             contact = None
         sent = self.sent[start:]
         replies = {
-            (one.source, one.message.tid): one
-            for one in sent
-            if is_a(one.message, "Answer") and one.target == self.asker
+            (packet.source, packet.message.tid): packet
+            for packet in sent
+            if is_a(packet.message, "Answer") and packet.target == self.asker
         }
-        requests = [one for one in sent if is_a(one.message, "FindSuccessor")]
+        requests = [packet for packet in sent if is_a(packet.message, "FindSuccessor")]
         exchanges = [
             (request, replies.get((request.target, request.message.tid)))
             for request in requests
@@ -162,11 +164,11 @@ class _Ring:
         return Slide(text, looks, trails, **parts)
 
     def ring(self, *but: str) -> list[Trail]:
-        names = (link for link in self.links if link not in but)
+        names = (name for name in self.links if name not in but)
         return [Trail((name, self.successor(name)), "", KNOWS) for name in names]
 
     def pointers(self, name: str, but: Iterable[str] = ()) -> list[Trail]:
-        peers = (one for one in self.known_to(name) if one not in but)
+        peers = (peer for peer in self.known_to(name) if peer not in but)
         return [Trail((name, peer), "", KNOWS) for peer in peers]
 
     def finger_arrows(self) -> list[Trail]:
@@ -201,36 +203,38 @@ class _Ring:
         if reply is None:
             text = f"{peer} does not reply, so the request times out."
             return self.slide(text, *self.requests())
-        named = [self.stage.name_of(one) for one in reply.message.preceding]
+        named = [self.stage.name_of(contact) for contact in reply.message.preceding]
         after = self.stage.name_of(reply.message.successors[0])
         return self.slide(
             sentences.explain_chord(
                 peer, self.asker, reply.message, self.stage.name_of
             ),
-            *(Trail((peer, one), "", KNOWS) for one in named or [after]),
+            *(Trail((peer, name), "", KNOWS) for name in named or [after]),
             messages=[Trail((peer, self.asker), "", REPLY, dashed=True)],
             sent=[reply],
         )
 
     def tell_lookup(self) -> Script:
-        """Run a lookup and tell it; return the node that it found."""
-        found, exchanges = yield from self.run_lookup()
+        """Run a lookup and narrate it; return the node that it found."""
+        found_owner, exchanges = yield from self.run_lookup()
         guide = self.asker
         for request, reply in exchanges:
             yield from self.tell_request(request, guide)
             yield self.tell_reply(request.target, reply)
             guide = request.target if reply else guide
         requests = counted(len(self.asked), "request")
-        if found is None:
+        if found_owner is None:
             text = "Every known node before the key is dead, so the lookup fails."
-        elif found == self.owner:
-            text = f"{self.asker} has found the owner, {found}, after {requests}."
-        elif self.nodes[found].is_alive:
-            text = f"{self.asker} finds {found}, but the true owner is {self.owner}."
+        elif found_owner == self.owner:
+            text = f"{self.asker} has found the owner, {found_owner}, after {requests}."
+        elif self.nodes[found_owner].is_alive:
+            text = (
+                f"{self.asker} finds {found_owner}, but the true owner is {self.owner}."
+            )
         else:
-            text = f"{self.asker} finds {found}, whose crash is not noticed yet."
+            text = f"{self.asker} finds {found_owner}, whose crash is not noticed yet."
         yield self.slide(text, *self.requests())
-        return found
+        return found_owner
 
 
 def _examples(ring: _Ring) -> Iterator[tuple[Id, str]]:
@@ -292,7 +296,7 @@ def _introduce(ring: _Ring) -> Script:
 
 
 def _explain_halving(ring: _Ring) -> Iterator[Slide]:
-    falling = " → ".join(str(ring.left(one)) for one in (ring.asker, *ring.asked))
+    falling = " → ".join(str(ring.left(name)) for name in (ring.asker, *ring.asked))
     text = f"Each request at least halved the distance: {falling}."
     yield ring.slide(text, *ring.requests())
     text = "Fingers double in length, so one covers about half of the way."
@@ -305,8 +309,8 @@ def _maintain(ring: _Ring, name: str) -> Script:
     """Run a node's maintenance; return its messages by type and target."""
     start = len(ring.sent)
     yield ring.nodes[name].maintain()
-    own = (one for one in ring.sent[start:] if one.source == name)
-    return {(type(one.message).__name__, one.target): one for one in own}
+    own = (packet for packet in ring.sent[start:] if packet.source == name)
+    return {(type(packet.message).__name__, packet.target): packet for packet in own}
 
 
 def _crash_and_repair(ring: _Ring) -> Script:
@@ -336,14 +340,14 @@ def _crash_and_repair(ring: _Ring) -> Script:
     expect(is_accepted and ring.is_closed(), "the ring is still open")
     text = f"{before} keeps a second successor for this case, and turns to {heir}."
     yield request(text, sent.get(("Notify", heir)), before)
-    found, exchanges = yield from ring.run_lookup()
-    expect(found == heir, f"the second lookup found {found}, not {heir}")
-    ring.asked = [one.target for one, _ in exchanges]
+    found_owner, exchanges = yield from ring.run_lookup()
+    expect(found_owner == heir, f"the second lookup found {found_owner}, not {heir}")
+    ring.asked = [query.target for query, _ in exchanges]
     yield ring.slide(
         f"The ring is closed again, and the same lookup finds {heir}.",
         *ring.ring(),
         messages=ring.requests(),
-        sent=[one for one, _ in exchanges],
+        sent=[query for query, _ in exchanges],
     )
 
 
@@ -351,8 +355,8 @@ def _script(stage: Stage, sent: list[Sent]) -> Script:
     ring = _Ring(stage, sent)
     ring.is_strict = True
     yield from _introduce(ring)
-    found = yield from ring.tell_lookup()
-    expect(found == ring.owner, f"the lookup found {found}")
+    found_owner = yield from ring.tell_lookup()
+    expect(found_owner == ring.owner, f"the lookup found {found_owner}")
     yield from _explain_halving(ring)
     yield from _crash_and_repair(ring)
     text = "That is Chord: fingers make a lookup short, and successors make it right."

@@ -56,7 +56,7 @@ def next_to_ask(distances: dict[str, int], asked: Iterable[str]) -> str | None:
 
 
 def _contacts(node: Kademlia) -> list[int]:
-    return [int(one.id) for bucket in node.buckets for one in bucket]
+    return [int(contact.id) for bucket in node.buckets for contact in bucket]
 
 
 def _holds(node: Kademlia, key: Id) -> bool:
@@ -142,7 +142,7 @@ class _Lookups:
 
     def narrowed(self) -> list[Range]:
         """Return the subtrees around the key that the requests have reached."""
-        heights = {max(self.distance(one).bit_length(), 1) for one in self.asked}
+        heights = {max(self.distance(peer).bit_length(), 1) for peer in self.asked}
         return [
             self.subtree(self.key, height, f"d < {2**height}", "green")
             for height in sorted(heights - {self.bits}, reverse=True)
@@ -153,7 +153,7 @@ class _Lookups:
     def read_holders(self) -> Script:
         alive = self.stage.alive
         held = yield [node.apply(_holds, self.key) for node in alive]
-        names = (one.name for one, holds in zip(alive, held, strict=True) if holds)
+        names = (node.name for node, holds in zip(alive, held, strict=True) if holds)
         self.holders = self.closest_first(names)
 
     def prepare(self, asker: str) -> Script:
@@ -161,7 +161,7 @@ class _Lookups:
         self.asker = asker
         self.asked = []
         ids = yield self.nodes[asker].apply(_contacts)
-        self.known = [self.stage.name_of(one) for one in ids]
+        self.known = [self.stage.name_of(node_id) for node_id in ids]
 
     def run_lookup(self) -> Script:
         """Fetch the value; return each request with its reply."""
@@ -171,14 +171,14 @@ class _Lookups:
             yield self.nodes[self.asker].get(self.key)
         sent = self.sent[start:]
         replies = {
-            (one.source, one.message.tid): one
-            for one in sent
-            if is_a(one.message, "Answer") and one.target == self.asker
+            (packet.source, packet.message.tid): packet
+            for packet in sent
+            if is_a(packet.message, "Answer") and packet.target == self.asker
         }
         return [
-            _Exchange(one, replies.get((one.target, one.message.tid)))
-            for one in sent
-            if is_a(one.message, "FindValue") and one.source == self.asker
+            _Exchange(packet, replies.get((packet.target, packet.message.tid)))
+            for packet in sent
+            if is_a(packet.message, "FindValue") and packet.source == self.asker
         ]
 
     # The narration.
@@ -186,7 +186,7 @@ class _Lookups:
     def tell_request(self, request: Sent) -> Iterator[Slide]:
         asker = self.asker
         peer = request.target
-        distances = {one: self.distance(one) for one in self.known}
+        distances = {name: self.distance(name) for name in self.known}
         is_by_rule = next_to_ask(distances, self.asked) == peer
         failure = f"{asker} asked {peer}, not the closest node"
         expect(is_by_rule or not self.is_strict, failure)
@@ -206,7 +206,7 @@ class _Lookups:
         if reply is None:
             return self.slide(f"{peer} does not reply, so the request times out.")
         named = map(self.stage.name_of, reply.message.peers)
-        self.known += [one for one in named if one not in (*self.known, self.asker)]
+        self.known += [name for name in named if name not in (*self.known, self.asker)]
         text = sentences.explain_kademlia(
             peer, self.asker, reply.message, self.stage.name_of
         )
@@ -220,7 +220,7 @@ class _Lookups:
             yield from self.tell_request(request)
             yield self.tell_reply(request.target, reply)
         replies = [reply.message for _, reply in exchanges if reply]
-        if all(one.value is None for one in replies):
+        if all(answer.value is None for answer in replies):
             yield self.slide(
                 f"No closer node is left to ask, so {self.asker} gives up."
             )
@@ -237,8 +237,10 @@ class _Lookups:
         )
         yield self.nodes[holder].maintain()
         yield from self.read_holders()
-        new = [one for one in self.holders if one not in before]
-        stores = [x for x in self.sent[start:] if is_a(x.message, "Store")]
+        new = [name for name in self.holders if name not in before]
+        stores = [
+            packet for packet in self.sent[start:] if is_a(packet.message, "Store")
+        ]
         stores = [store for store in stores if store.target in new]
         yield self.slide(
             f"{holder} looks up the key, and sends a new copy to {listed(new)}.",
@@ -262,7 +264,7 @@ def _introduce(story: _Lookups) -> Script:
     nodes = story.nodes
     ranked = story.closest_first(nodes)
     key = story.binary(story.key)
-    ids = {name: Look("gray", story.binary(one.id)) for name, one in nodes.items()}
+    ids = {name: Look("gray", story.binary(node.id)) for name, node in nodes.items()}
     yield Slide("Each node has an id: its path from the root of this tree.", ids)
     keys = story.slide("").looks[ranked[0]].keys
     keyed = {name: look._replace(keys=keys) for name, look in ids.items()}
@@ -288,7 +290,7 @@ def _introduce(story: _Lookups) -> Script:
 
 
 def _explain_halving(story: _Lookups) -> Iterator[Slide]:
-    distances = [story.distance(one) for one in (story.asker, *story.asked)]
+    distances = [story.distance(name) for name in (story.asker, *story.asked)]
     is_halved = all(2 * after <= before for before, after in pairwise(distances))
     expect(is_halved, f"the distances {distances} did not halve")
     falling = " → ".join(map(str, distances))

@@ -63,7 +63,7 @@ def _holds(node: Kademlia, key: int) -> bool:
 
 
 def _contacts(node: Kademlia) -> list[int]:
-    return [int(one.contact.id) for one in node.peers.table]
+    return [int(entry.contact.id) for entry in node.peers.table]
 
 
 class _PacketStory:
@@ -88,42 +88,45 @@ class _PacketStory:
             rings = [HOLDS] * (name in holders)
             looks[name] = Look(color, position=position, rings=rings)
         sent = opened.sent if opened else ()
-        arrows = [_arrow(one) for one in sent]
+        arrows = [_arrow(packet) for packet in sent]
         return Slide(text, looks, messages=arrows, sent=sent, opened=opened)
 
     def find_holders(self) -> Script:
         alive = self.stage.alive
         held = yield [node.apply(_holds, self.key) for node in alive]
-        self.holders = [one for one, holds in zip(alive, held, strict=True) if holds]
+        self.holders = [node for node, holds in zip(alive, held, strict=True) if holds]
 
     def store_value(self) -> Script:
-        """Store a value and return its asker: if possible one that knows no holder."""
+        """Store a value; return a node to fetch it, ideally knowing no holder."""
         nodes = self.stage.alive
         for word in SAMPLE_WORDS:
             self.value = self.stage.memory["value"] = word.encode()
-            yield min(nodes, key=lambda one: one.id ^ self.key).put(self.value)
+            yield min(nodes, key=lambda node: node.id ^ self.key).put(self.value)
             yield from self.find_holders()
             holders = {holder.id for holder in self.holders}
-            tables = yield [one.apply(_contacts) for one in nodes]
+            tables = yield [node.apply(_contacts) for node in nodes]
             for node, contacts in zip(nodes, tables, strict=True):
                 if holders.isdisjoint([node.id, *contacts]):
                     return node
-        return max(nodes, key=lambda one: one.id ^ self.key)
+        return max(nodes, key=lambda node: node.id ^ self.key)
 
     def look_up(self, asker: Actor) -> Script:
         """Fetch the value, and return the requests and replies in the order sent."""
         self.asker = asker.name
         start = len(self.sent)
-        with suppress(PeerUnreachable):  # the slides tell that no reply has come
+        with suppress(PeerUnreachable):  # the slides show that no reply came
             yield asker.get(self.key)
         asked = set()
         messages = []
-        for one in self.sent[start:]:
-            if one.source == asker.name and isinstance(one.message, m.Get):
-                asked.add((one.target, one.message.tid))
-                messages.append(one)
-            elif one.target == asker.name and (one.source, one.message.tid) in asked:
-                messages.append(one)
+        for packet in self.sent[start:]:
+            if packet.source == asker.name and isinstance(packet.message, m.Get):
+                asked.add((packet.target, packet.message.tid))
+                messages.append(packet)
+            elif (
+                packet.target == asker.name
+                and (packet.source, packet.message.tid) in asked
+            ):
+                messages.append(packet)
         return messages
 
     def tell_payload(self, request: Sent) -> Iterator[Slide]:

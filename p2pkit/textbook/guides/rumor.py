@@ -78,7 +78,7 @@ class _RumorStory:
     def read_state(self) -> Script:
         alive = self.stage.alive
         states = yield [node.apply(_state, self.rumor) for node in alive]
-        by_name = {one.name: x for one, x in zip(alive, states, strict=True)}
+        by_name = {node.name: state for node, state in zip(alive, states, strict=True)}
         self.informed = [name for name, (knows, _) in by_name.items() if knows]
         self.wasted = {
             k: count for k, (_, count) in by_name.items() if count is not None
@@ -99,9 +99,9 @@ class _RumorStory:
         sent = self.sent[start:]
         self.round += 1
         replies = {
-            (one.target, one.message.tid): one
-            for one in sent
-            if is_a(one.message, "Feedback")
+            (packet.target, packet.message.tid): packet
+            for packet in sent
+            if is_a(packet.message, "Feedback")
         }
         self.calls = []
         for tell in sent:
@@ -140,7 +140,7 @@ class _RumorStory:
         return self.slide(text, self.calls)
 
     def tell_rounds(self, told: int) -> Script:
-        """Tell the first `told` rounds, each rule when it first shows, and the end."""
+        """Narrate the first rounds, each rule when it first applies, and the end."""
         while self.wasted and self.round < MAX_ROUNDS:
             yield from self.run_round()
             if self.round <= told:

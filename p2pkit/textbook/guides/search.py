@@ -52,7 +52,7 @@ def _hops(start: int, end: int, without: int | None = None) -> int:
     hops = 0
     while end not in reached:
         reached |= {
-            peer for one in reached for peer in _neighbors(one) if peer != without
+            peer for node in reached for peer in _neighbors(node) if peer != without
         }
         hops += 1
     return hops
@@ -90,7 +90,7 @@ class _Search:
     ) -> Slide:
         """Return a slide about messages that are sent at once."""
         arrows = _arrows(sent, color)
-        trails = [one for one in _arrows(earlier, color) if one not in arrows]
+        trails = [arrow for arrow in _arrows(earlier, color) if arrow not in arrows]
         return self.slide(text, trails, messages=arrows, sent=sent)
 
     def introduce(self) -> Script:
@@ -115,17 +115,17 @@ def _roles(stage: Stage) -> tuple[str, str]:
 
 
 def _of_type(sent: Iterable[Sent], kind: str) -> list[Sent]:
-    return [one for one in sent if is_a(one.message, kind)]
+    return [packet for packet in sent if is_a(packet.message, kind)]
 
 
 def _arrows(sent: Iterable[Sent], color: str, label: str = "") -> list[Trail]:
-    pairs = dict.fromkeys((one.source, one.target) for one in sent)
+    pairs = dict.fromkeys((packet.source, packet.target) for packet in sent)
     return [Trail(pair, label, color, dashed=color == HIT) for pair in pairs]
 
 
 def _chain(sent: Sequence[Sent], color: str) -> Trail:
-    """Return the way of one message that is passed from node to node."""
-    peers = (sent[0].source, *(one.target for one in sent))
+    """Return the path of one message that is passed from node to node."""
+    peers = (sent[0].source, *(packet.target for packet in sent))
     return Trail(peers, "", color, dashed=color == HIT)
 
 
@@ -159,11 +159,11 @@ class _Flood(_Search):
 
     def tell_waves(self, queries: list[Sent], firsts: list[Sent]) -> Iterator[Slide]:
         earlier: list[Sent] = []
-        for hops, group in groupby(queries, lambda one: one.message.hops):
+        for hops, group in groupby(queries, lambda query: query.message.hops):
             wave = list(group)
-            news = [one for one in wave if one in firsts]
+            news = [query for query in wave if query in firsts]
             self.arrive(news)
-            senders = sorted({one.source for one in wave})
+            senders = sorted({query.source for query in wave})
             verb = "forward" if senders[1:] else "forwards"
             text = f"{listed(senders)} {verb} it to all other neighbors."
             if hops == 1:
@@ -176,8 +176,8 @@ class _Flood(_Search):
                     f"Its time to live (TTL) starts at {ttl}, and falls with each hop."
                 )
                 yield self.slide(text, _arrows(earlier, QUERY))
-            arrived = [one for one in wave if self.nodes[one.target].is_alive]
-            if copies := [one for one in arrived if one not in news]:
+            arrived = [query for query in wave if self.nodes[query.target].is_alive]
+            if copies := [query for query in arrived if query not in news]:
                 wasted = counted(len(copies), "message")
                 text = f"A node drops a query that it has seen: {wasted} wasted."
                 yield self.moving(text, copies, QUERY)
@@ -296,16 +296,16 @@ class _Walk(_Search):
         return self.slide(text, messages=[there], sent=checks[:1])
 
     def tell_walk(self) -> Script:
-        """Run a search with one walker and tell it; return its hits."""
+        """Run a search with one walker and narrate it; return its hits."""
         holder = self.holder
         hits, sent = yield from self.search(walkers=1, wait_s=WAIT_S)
         steps = _of_type(sent, "Query")
         checks = _of_type(sent, "Check")
-        told = steps[:MAX_TOLD_STEPS]
-        for index, step in enumerate(told):
-            text = self.tell_step(step, told[index - 1].source if index else None)
+        shown = steps[:MAX_TOLD_STEPS]
+        for index, step in enumerate(shown):
+            text = self.tell_step(step, shown[index - 1].source if index else None)
             self.visit([step])
-            yield self.moving(text, [step], WALKER, told[:index])
+            yield self.moving(text, [step], WALKER, shown[:index])
             is_due = step.message.hops == random_walk.CHECK_EVERY
             if is_due and checks and checks[0].source == step.target:
                 yield self.tell_check(checks)
@@ -357,7 +357,7 @@ class _Walk(_Search):
         steps = _of_type(sent, "Query")
         first = [step for step in steps if step.message.hops == 1]
         self.visit(first)
-        counts = Counter(one.target for one in first)
+        counts = Counter(step.target for step in first)
         yield self.slide(
             f"To survive a loss, {searcher} now sends {walkers} walkers at once.",
             messages=[
@@ -379,15 +379,17 @@ class _Walk(_Search):
     def winner_slide(self, steps: list[Sent], victim: str) -> Slide:
         path = [next(step for step in steps if step.target == self.holder)]
         while (hops := path[0].message.hops - 1) > 0:
-            earlier = (x for x in steps if x.message.hops == hops)
-            path.insert(0, next(x for x in earlier if x.target == path[0].source))
+            earlier = (step for step in steps if step.message.hops == hops)
+            path.insert(
+                0, next(step for step in earlier if step.target == path[0].source)
+            )
         self.reached = {}
         self.visit(path)
-        found = f"reaches {self.holder} in {len(path)} steps"
-        text = f"They move independently, and the fastest {found}."
+        arrival = f"reaches {self.holder} in {len(path)} steps"
+        text = f"They move independently, and the fastest {arrival}."
         if lost := [step for step in steps if step.target == victim]:
             walkers = counted(len(lost), "walker")
-            text = f"With {walkers} lost at {victim}, another {found}."
+            text = f"With {walkers} lost at {victim}, another {arrival}."
         trails = _arrows(lost, WALKER, "lost")
         return self.slide(text, trails, messages=[_chain(path, WALKER)], sent=path)
 
