@@ -40,7 +40,7 @@ class Churn(Settings, frozen=True):
     --------
     >>> from p2pkit.core.driver import seeded
     >>> churn = Churn(session=Always(mean_s=10.0), downtime=Always(mean_s=2.0))
-    >>> [tuple(one) for one in churn.changes(seeded(7), [3], until_s=25.0)]
+    >>> [tuple(change) for change in churn.changes(seeded(7), [3], until_s=25.0)]
     [(10.0, 3, 'kill'), (12.0, 3, 'restart'), (22.0, 3, 'kill'), (24.0, 3, 'restart')]
     """
 
@@ -94,7 +94,7 @@ class Turnover(Settings, frozen=True):
     --------
     >>> from p2pkit.core.driver import seeded
     >>> changes = Turnover(session=Always(mean_s=10.0)).changes(seeded(7), [3], 20.0)
-    >>> [one.what for one in changes]
+    >>> [change.what for change in changes]
     ['kill', 'arrive', 'kill', 'arrive']
     """
 
@@ -236,7 +236,7 @@ class Measured(Settings, frozen=True):
     >>> from p2pkit.core.driver import seeded
     >>> from p2pkit.observe.inputs import read_trace
     >>> trace = read_trace("time,node,event\n2,ann,join\n5,bob,leave\n9,ann,leave")
-    >>> [tuple(one) for one in trace.changes(seeded(7), [3, 4], until_s=9.0)]
+    >>> [tuple(change) for change in trace.changes(seeded(7), [3, 4], until_s=9.0)]
     [(0.0, 3, 'kill'), (2.0, 3, 'restart'), (5.0, 4, 'kill')]
     """
 

@@ -341,11 +341,11 @@ class Network:
             "raise the limit before you start Python (ulimit -n 10240)"
         )
 
-    def record_endpoint(self, at: Address, name: str) -> None:
+    def record_endpoint(self, local: Address, name: str) -> None:
         """Record which node opened a stream from this local address."""
         if len(self.ends) >= MAX_ENDPOINTS:
             del self.ends[next(iter(self.ends))]
-        self.ends[at] = name
+        self.ends[local] = name
 
     def replace(self, name: str, node: NetNode) -> None:
         """Register a node, keeping the wire counts of its previous incarnation."""

@@ -113,19 +113,19 @@ def load(value: Any, what: str) -> Any:
         raise LocalProtocolError(reason) from error
 
 
-def _is_protocol(found: Any) -> bool:
-    return isinstance(found, type) and hasattr(found, "codec")
+def _is_protocol(candidate: Any) -> bool:
+    return isinstance(candidate, type) and hasattr(candidate, "codec")
 
 
-def require_protocol(found: Any, where: str) -> type[Any]:
-    """Return `found` if it is a protocol class; raise `LocalProtocolError` if not."""
-    if not _is_protocol(found):
+def require_protocol(candidate: Any, where: str) -> type[Any]:
+    """Return `candidate` if it is a protocol class, or raise `LocalProtocolError`."""
+    if not _is_protocol(candidate):
         reason = (
             f"{where} is not a protocol: name a class that derives from "
             "p2pkit.core.Protocol and has a codec"
         )
         raise LocalProtocolError(reason)
-    kind: type[Any] = found
+    kind: type[Any] = candidate
     return kind
 
 

@@ -248,8 +248,8 @@ def _read_login(body: bytes) -> Login:
     return Login(nick, _parse_uint(port, 0xFFFF), _parse_uint(link))
 
 
-def _write_login(one: Login) -> bytes:
-    return line(one.nick, "", one.port, "p2pkit", one.link_kbit)
+def _write_login(login: Login) -> bytes:
+    return line(login.nick, "", login.port, "p2pkit", login.link_kbit)
 
 
 def _read_find(body: bytes) -> Find:
@@ -260,8 +260,8 @@ def _read_find(body: bytes) -> Find:
     return Find(parts[2], _parse_uint(parts[4]))
 
 
-def _write_find(one: Find) -> bytes:
-    return b"FILENAME CONTAINS %b MAX_RESULTS %d" % (line(one.text), one.most)
+def _write_find(find: Find) -> bytes:
+    return b"FILENAME CONTAINS %b MAX_RESULTS %d" % (line(find.text), find.most)
 
 
 def _read_found(body: bytes) -> Found:
@@ -270,9 +270,9 @@ def _read_found(body: bytes) -> Found:
     return Found(name, _parse_uint(size), nick, address, _parse_uint(link))
 
 
-def _write_found(one: Found) -> bytes:
-    host, port = _host_to_int(one.address[0]), one.address[1]
-    return line(one.name, one.size_bytes, one.nick, host, port, one.link_kbit)
+def _write_found(hit: Found) -> bytes:
+    host, port = _host_to_int(hit.address[0]), hit.address[1]
+    return line(hit.name, hit.size_bytes, hit.nick, host, port, hit.link_kbit)
 
 
 def _read_redirect(body: bytes) -> Redirect:

@@ -214,8 +214,8 @@ class Searches:
         self.ctx.send(index, m.Find(text, most))
         return search
 
-    def on_found(self, found: m.Found) -> None:
-        source = Source(found.name, found.size_bytes, found.nick, found.address)
+    def on_found(self, hit: m.Found) -> None:
+        source = Source(hit.name, hit.size_bytes, hit.nick, hit.address)
         search = self._oldest()
         if len(search.sources) >= self.config.max_hits:
             raise RemoteProtocolError("more results than requested")

@@ -198,10 +198,15 @@ class Membership:
         first = self.positions[0]
         own = self.chord.ctx.me.address
 
-        def found(one: Position, end: Found) -> None:
+        def found(position: Position, end: Found) -> None:
             owner = end.owner
-            if first.joined and not one.joined and owner and owner.id != one.me.id:
-                one.stabilizer.enter(owner, lambda: None)
+            if (
+                first.joined
+                and not position.joined
+                and owner
+                and owner.id != position.me.id
+            ):
+                position.stabilizer.enter(owner, lambda: None)
 
         self._schedule_relink()
         self.merger.attempt(own)
@@ -209,24 +214,24 @@ class Membership:
             if not position.joined:
                 find_successor_via(position, own, partial(found, position))
 
-    async def check_id_clash(self, one: Position) -> None:
+    async def check_id_clash(self, position: Position) -> None:
         """Drop a new position if its successor knows a live node with the same id."""
-        if not one.successors:
+        if not position.successors:
             return
-        twin = await one.ask_for_predecessor(one.successors[0])
-        if twin is None or twin.id != one.me.id or twin == one.me:
+        twin = await position.ask_for_predecessor(position.successors[0])
+        if twin is None or twin.id != position.me.id or twin == position.me:
             return
-        if await one.request(twin, Ping) is not None:
-            self._on_id_clash(one, twin)
+        if await position.request(twin, Ping) is not None:
+            self._on_id_clash(position, twin)
 
-    def _on_id_clash(self, one: Position, other: Contact) -> None:
+    def _on_id_clash(self, clashing: Position, other: Contact) -> None:
         """Drop a position whose id belongs to another node.
 
         If it is the node's first position, the whole join fails.
         """
-        if one is not self.positions[0]:
-            self.announce_leave(one)
-            self.positions.remove(one)
+        if clashing is not self.positions[0]:
+            self.announce_leave(clashing)
+            self.positions.remove(clashing)
             return
         for position in self.positions:
             self.announce_leave(position)
@@ -285,16 +290,16 @@ class Membership:
             holders = failed
         return not holders
 
-    async def _transfer(self, one: Position) -> bool:
+    async def _transfer(self, position: Position) -> bool:
         peers = set(self.successors())
-        heirs = sorted(peers, key=lambda to: one.ring.gap(one.me.id, to.id))
-        return await one.replication.hand_over(heirs)
+        heirs = sorted(peers, key=lambda to: position.ring.gap(position.me.id, to.id))
+        return await position.replication.hand_over(heirs)
 
-    def announce_leave(self, one: Position, on_end: Call = lambda: None) -> None:
+    def announce_leave(self, position: Position, on_end: Call = lambda: None) -> None:
         """Remove a position from the ring and notify its predecessor and successor."""
-        near = dict.fromkeys([one.predecessor, *one.successors[:1]])
-        waiting = [peer for peer in near if peer is not None and one.joined]
-        one.joined = False
+        near = dict.fromkeys([position.predecessor, *position.successors[:1]])
+        waiting = [peer for peer in near if peer is not None and position.joined]
+        position.joined = False
 
         def notified(peer: Contact, _: object = None) -> None:
             waiting.remove(peer)
@@ -303,7 +308,7 @@ class Membership:
 
         for peer in waiting:
             done = partial(notified, peer)
-            one.ask(peer, Leave, done, done)
+            position.ask(peer, Leave, done, done)
         if not waiting:
             on_end()
 
@@ -313,44 +318,44 @@ class Membership:
 PositionTask = Callable[[Position], Awaitable[None]]
 
 
-async def stabilize(one: Position) -> None:
+async def stabilize(position: Position) -> None:
     """Run stabilize, then check_predecessor, for one ring position."""
-    await _start_stabilizing(one)
+    await _start_stabilizing(position)
 
 
-async def stabilize_and_repair(one: Position) -> None:
+async def stabilize_and_repair(position: Position) -> None:
     """Stabilize, and meanwhile repair replicas early if keys may have a new owner."""
-    stabilized = _start_stabilizing(one)
-    one.replication.repair_if_moved()
+    stabilized = _start_stabilizing(position)
+    position.replication.repair_if_moved()
     await stabilized
 
 
-def _start_stabilizing(one: Position) -> Operation[None]:
+def _start_stabilizing(position: Position) -> Operation[None]:
     """Chain both steps by a callback, since this is most of an idle node's work."""
     ended: Operation[None] = Operation("stabilize")
-    check = partial(one.rectifier.check_predecessor, partial(ended.finish, None))
-    one.stabilizer.stabilize(check)
+    check = partial(position.rectifier.check_predecessor, partial(ended.finish, None))
+    position.stabilizer.stabilize(check)
     return ended
 
 
-async def check_predecessor(one: Position) -> None:
+async def check_predecessor(position: Position) -> None:
     """Check whether the predecessor of a ring position is alive."""
-    await end_of(one.rectifier.check_predecessor)
+    await end_of(position.rectifier.check_predecessor)
 
 
-async def fix_next(one: Position) -> None:
+async def fix_next(position: Position) -> None:
     """Refresh the next finger table entry of one ring position (virtual node)."""
-    await one.fixer.fix_next()
+    await position.fixer.fix_next()
 
 
-async def fix_all(one: Position) -> None:
+async def fix_all(position: Position) -> None:
     """Refresh the whole finger table of one ring position (virtual node)."""
-    await one.fixer.fix_all()
+    await position.fixer.fix_all()
 
 
-async def replicate(one: Position) -> None:
+async def replicate(position: Position) -> None:
     """Run one round of replica maintenance for one ring position."""
-    await one.replication.run_round()
+    await position.replication.run_round()
 
 
 async def run_for_each(positions: Sequence[Position], work: PositionTask) -> None:

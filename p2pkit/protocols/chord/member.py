@@ -84,12 +84,12 @@ class Chord(RingNode):
         """Find the successor of `key`: the first node at or after it."""
         operation: Operation[Contact] = self._begin("lookup", self.ring.key_of(key))
 
-        def end(found: Found) -> None:
-            operation.steps = found.steps
-            if found.owner is None or self.members.is_cut_off():
+        def end(outcome: Found) -> None:
+            operation.steps = outcome.steps
+            if outcome.owner is None or self.members.is_cut_off():
                 operation.fail(LookupFailed(operation.target, self.config.id_bits))
             else:
-                operation.finish(found.owner)
+                operation.finish(outcome.owner)
 
         self.find(operation.target, end)
         return operation

@@ -170,7 +170,7 @@ def virtual_ids_at(address: Address, count: int, id_bits: int) -> tuple[int, ...
 
     Examples
     --------
-    >>> [f"{one:02x}" for one in virtual_ids_at(("127.0.0.1", 6881), 2, 8)]
+    >>> [f"{node_id:02x}" for node_id in virtual_ids_at(("127.0.0.1", 6881), 2, 8)]
     ['f3', '0f']
     """
     name = f"{address[0]}:{address[1]}"
@@ -235,7 +235,7 @@ def extend(
     Examples
     --------
     >>> a, b, c = (Contact(i, ("127.0.0.1", i)) for i in (1, 5, 9))
-    >>> [one.id for one in extend(Ring(4), 1, b, [c, a], most=4)]
+    >>> [contact.id for contact in extend(Ring(4), 1, b, [c, a], most=4)]
     [5, 9]
     """
     successors = [head]

@@ -143,8 +143,10 @@ class Values:
             for holder in holders[:2]:
                 fetch(holder)
 
-        def fetch(one: Contact) -> None:
-            self._ask(one, make, partial(on_reply, one), partial(on_reply, one))
+        def fetch(holder: Contact) -> None:
+            self._ask(
+                holder, make, partial(on_reply, holder), partial(on_reply, holder)
+            )
 
         def on_reply(holder: Contact, reply: m.Held | None = None) -> None:
             replies[holder] = reply

@@ -213,27 +213,29 @@ class Downloads:
         else:
             self.pool.mark_idle(stream)
 
-    def _send_push(self, one: Download) -> None:
-        one.is_pushed = True
-        if not self.push(one.hit):
+    def _send_push(self, download: Download) -> None:
+        download.is_pushed = True
+        if not self.push(download.hit):
             why = "does not answer, and no link leads there: search again"
-            one.fail_unreachable(why)
+            download.fail_unreachable(why)
             return
-        self._waiting[None].append(one)
-        self._reset_timeout(one, None)
+        self._waiting[None].append(download)
+        self._reset_timeout(download, None)
 
-    def _reset_timeout(self, one: Download, stream: Address | None) -> None:
+    def _reset_timeout(self, download: Download, stream: Address | None) -> None:
         """Restart the timeout that fails a stalled download."""
-        one.cancel()
+        download.cancel()
         wait_s = self.config.http_s
-        one.timer = self.ctx.after(wait_s, lambda: self._on_timeout(one, stream))
+        download.timer = self.ctx.after(
+            wait_s, lambda: self._on_timeout(download, stream)
+        )
 
-    def _on_timeout(self, one: Download, stream: Address | None) -> None:
-        self._waiting[stream].remove(one)
+    def _on_timeout(self, download: Download, stream: Address | None) -> None:
+        self._waiting[stream].remove(download)
         if stream is not None:
             self._close(stream)
         why = f"has sent nothing in {self.config.http_s:g} s: fetch it elsewhere"
-        one.fail_unreachable(why)
+        download.fail_unreachable(why)
 
     def _close(self, stream: Address) -> None:
         self.streams.close(stream)

@@ -165,9 +165,9 @@ class Responder:
         return matches[: self.config.max_hits]
 
 
-def _result(one: SharedFile) -> messages.Result:
-    urn = messages.write_urn(one.sha1)
-    return messages.Result(one.number, len(one.data), one.name, urn)
+def _result(file: SharedFile) -> messages.Result:
+    urn = messages.write_urn(file.sha1)
+    return messages.Result(file.number, len(file.data), file.name, urn)
 
 
 # Neighborhood: the degrees and file lists that neighbors exchange.

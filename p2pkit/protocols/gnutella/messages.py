@@ -131,9 +131,9 @@ def _write_length(length: int) -> bytes:
     return bytes(sixes)
 
 
-def _read_length(data: bytes, at: int) -> tuple[int, int]:
+def _read_length(data: bytes, offset: int) -> tuple[int, int]:
     length = 0
-    for end in range(at, at + 3):
+    for end in range(offset, offset + 3):
         length = length << 6 | data[end] & _SIX_BITS
         if data[end] & _END:
             return end + 1, length

@@ -326,9 +326,9 @@ def _read_pong(data: bytes, header: dict[str, Any]) -> messages.Pong:
     return messages.Pong(**header, address=address, files=files, kbytes=kbytes, ext=ext)
 
 
-def _write_pong(one: messages.Pong) -> bytes:
-    counts = struct.pack("<II", clamp_u32(one.files), clamp_u32(one.kbytes))
-    return write_address(one.address) + counts + one.ext
+def _write_pong(pong: messages.Pong) -> bytes:
+    counts = struct.pack("<II", clamp_u32(pong.files), clamp_u32(pong.kbytes))
+    return write_address(pong.address) + counts + pong.ext
 
 
 def _read_bye(data: bytes, header: dict[str, Any]) -> messages.Bye:
@@ -337,8 +337,8 @@ def _read_bye(data: bytes, header: dict[str, Any]) -> messages.Bye:
     return messages.Bye(**header, code=code, reason=reason)
 
 
-def _write_bye(one: messages.Bye) -> bytes:
-    return struct.pack("<H", one.code) + one.reason.encode() + b"\0"
+def _write_bye(bye: messages.Bye) -> bytes:
+    return struct.pack("<H", bye.code) + bye.reason.encode() + b"\0"
 
 
 def _read_push(data: bytes, header: dict[str, Any]) -> messages.Push:
@@ -348,9 +348,9 @@ def _read_push(data: bytes, header: dict[str, Any]) -> messages.Push:
     return messages.Push(**header, **known, ext=data[26:])
 
 
-def _write_push(one: messages.Push) -> bytes:
-    host, port = IPv4Address(one.address[0]).packed, one.address[1]
-    return struct.pack("<16sI4sH", one.servent, one.index, host, port) + one.ext
+def _write_push(push: messages.Push) -> bytes:
+    host, port = IPv4Address(push.address[0]).packed, push.address[1]
+    return struct.pack("<16sI4sH", push.servent, push.index, host, port) + push.ext
 
 
 def _read_query(data: bytes, header: dict[str, Any]) -> messages.Query:
@@ -359,8 +359,8 @@ def _read_query(data: bytes, header: dict[str, Any]) -> messages.Query:
     return messages.Query(**header, flags=flags, text=decode_text(text), ext=ext)
 
 
-def _write_query(one: messages.Query) -> bytes:
-    return struct.pack(">H", one.flags) + one.text.encode() + b"\0" + one.ext
+def _write_query(query: messages.Query) -> bytes:
+    return struct.pack(">H", query.flags) + query.text.encode() + b"\0" + query.ext
 
 
 def _read_hit(data: bytes, header: dict[str, Any]) -> messages.QueryHit:
@@ -382,10 +382,10 @@ def _read_hit(data: bytes, header: dict[str, Any]) -> messages.QueryHit:
     )
 
 
-def _write_hit(one: messages.QueryHit) -> bytes:
-    count = struct.pack("<B", min(len(one.results), MAX_RESULTS))
-    head = count + write_address(one.address) + struct.pack("<I", clamp_u32(one.speed))
-    return head + write_results(one.results[:MAX_RESULTS]) + one.trailer + one.servent
+def _write_hit(hit: messages.QueryHit) -> bytes:
+    count = struct.pack("<B", min(len(hit.results), MAX_RESULTS))
+    head = count + write_address(hit.address) + struct.pack("<I", clamp_u32(hit.speed))
+    return head + write_results(hit.results[:MAX_RESULTS]) + hit.trailer + hit.servent
 
 
 def _read_vendor(data: bytes, header: dict[str, Any]) -> messages.Vendor:
@@ -394,8 +394,11 @@ def _read_vendor(data: bytes, header: dict[str, Any]) -> messages.Vendor:
     return messages.Vendor(**header, **known, data=data[8:])
 
 
-def _write_vendor(one: messages.Vendor) -> bytes:
-    return struct.pack("<4sHH", one.vendor, one.selector, one.version) + one.data
+def _write_vendor(message: messages.Vendor) -> bytes:
+    return (
+        struct.pack("<4sHH", message.vendor, message.selector, message.version)
+        + message.data
+    )
 
 
 RESET = 0
@@ -422,13 +425,13 @@ def _read_route(data: bytes, header: dict[str, Any]) -> messages.Descriptor:
     )
 
 
-def _write_reset(one: messages.RouteReset) -> bytes:
-    return _RESET.pack(RESET, one.entries, one.infinity)
+def _write_reset(reset: messages.RouteReset) -> bytes:
+    return _RESET.pack(RESET, reset.entries, reset.infinity)
 
 
-def _write_patch(one: messages.RoutePatch) -> bytes:
-    head = PATCH, one.number, one.pieces, one.packing, one.entry_bits
-    return _PATCH.pack(*head) + one.data
+def _write_patch(patch: messages.RoutePatch) -> bytes:
+    head = PATCH, patch.number, patch.pieces, patch.packing, patch.entry_bits
+    return _PATCH.pack(*head) + patch.data
 
 
 Reader = Callable[[bytes, dict[str, Any]], Message]
@@ -472,22 +475,22 @@ def clamp_u32(number: int) -> int:
 
 
 def read_results(
-    data: bytes, at: int, end: int, most: int
+    data: bytes, offset: int, end: int, most: int
 ) -> tuple[list[messages.Result], int]:
-    """Parse up to `most` results from ``data[at:end]``; also return the end offset.
+    """Parse up to `most` results from ``data[offset:end]``; also return their end.
 
     Raises `struct.error` or `ValueError` if a result is truncated.
     """
     results: list[messages.Result] = []
-    while at < end and len(results) < most:
-        index, size = struct.unpack_from("<II", data, at)
-        name_end = data.index(b"\0", at + 8, end)
+    while offset < end and len(results) < most:
+        index, size = struct.unpack_from("<II", data, offset)
+        name_end = data.index(b"\0", offset + 8, end)
         ext_end = data.index(b"\0", name_end + 1, end)
-        name = decode_text(data[at + 8 : name_end])
+        name = decode_text(data[offset + 8 : name_end])
         ext = data[name_end + 1 : ext_end]
         results.append(messages.Result(index, size, name, ext))
-        at = ext_end + 1
-    return results, at
+        offset = ext_end + 1
+    return results, offset
 
 
 def write_results(results: Iterable[messages.Result]) -> bytes:

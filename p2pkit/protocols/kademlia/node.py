@@ -100,8 +100,8 @@ class Kademlia(Protocol):
         """Find the k nodes closest to `key`, closest first, excluding this node."""
         operation: Operation[list[Contact]] = self._begin("lookup", key_of(key))
 
-        def end(found: Operation[Walk]) -> None:
-            walk = found.result
+        def end(search: Operation[Walk]) -> None:
+            walk = search.result
             walk.finish(operation, [peer.contact for peer in walk.lookup.closest()])
 
         self.maintenance.find(operation.target).then(end)

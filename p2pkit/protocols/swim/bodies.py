@@ -244,8 +244,8 @@ def decode_text(raw: Raw, max_bytes: int) -> str:
         raise RemoteProtocolError("name is not valid UTF-8") from error
 
 
-def value_end(data: bytes | bytearray, at: int = 0) -> int:
-    r"""Return the end offset of the value that starts at `at`, or `INCOMPLETE`.
+def value_end(data: bytes | bytearray, offset: int = 0) -> int:
+    r"""Return the end offset of the value at `offset`, or `INCOMPLETE`.
 
     Raises `RemoteProtocolError` if the value has more nested maps than any memberlist
     message.
@@ -259,28 +259,28 @@ def value_end(data: bytes | bytearray, at: int = 0) -> int:
     tables = 0
     size = len(data)
     while values:
-        if at >= size:
+        if offset >= size:
             return INCOMPLETE
-        first = data[at]
+        first = data[offset]
         values = values - 1
-        at = at + 1
+        offset = offset + 1
         if 0xA0 <= first < 0xC0:
-            at += first & 0x1F
+            offset += first & 0x1F
         elif first < 0x80 or first >= 0xE0:
             pass
         elif first < 0xA0:
             tables += 1
             values += (first & 0x0F) * (2 if first < 0x90 else 1)
         elif first in _LENGTHS:
-            start = at + _LENGTHS[first]
-            at = start + int.from_bytes(data[at:start], "big")
+            start = offset + _LENGTHS[first]
+            offset = start + int.from_bytes(data[offset:start], "big")
         elif first in _SIZES:
-            at += _SIZES[first]
+            offset += _SIZES[first]
         else:
             raise RemoteProtocolError("malformed member table")
         if tables > MAX_CONTAINERS:
             raise RemoteProtocolError("malformed member table")
-    return at if at <= size else INCOMPLETE
+    return offset if offset <= size else INCOMPLETE
 
 
 # Tags: a member's key-value metadata, as serf encodes it in `meta`.

@@ -319,10 +319,10 @@ class SerfDelegate(Delegate):
         self.last_intents.put(name, (time, leaves))
         return True
 
-    def _is_new(self, clock: LamportClock, time: int, said: Any) -> bool:
+    def _is_new(self, clock: LamportClock, time: int, content: Any) -> bool:
         if clock.first_time <= time < clock.min_time:
             self.node.ctx.emit(TOO_OLD)
-        return clock.is_new(time, said)
+        return clock.is_new(time, content)
 
     def _on_event(self, time: int, body: PayloadBody) -> bool:
         name = decode_text(body.name, MAX_BYTES)
@@ -500,10 +500,10 @@ class LamportClock(msgspec.Struct):
             raise RemoteProtocolError("clock jumps too far")
         self.catch_up(time + 1)
 
-    def is_new(self, time: int, said: Any) -> bool:
+    def is_new(self, time: int, content: Any) -> bool:
         """Record a message at a Lamport time; return whether it is new."""
         self.witness(time)
-        key = time, blake2b(repr(said).encode(), digest_size=8).digest()
+        key = time, blake2b(repr(content).encode(), digest_size=8).digest()
         if time < max(self.first_time, self.min_time) or key in self.seen:
             return False
         self.seen[key] = None

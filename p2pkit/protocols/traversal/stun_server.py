@@ -49,20 +49,20 @@ class StunServer:
                 local, partial(self._on_datagram, local)
             )
 
-    def answer(self, at: Address, client: Address, request: Binding) -> None:
+    def answer(self, local: Address, client: Address, request: Binding) -> None:
         change = request.number(Attribute.CHANGE_REQUEST)
         unknown = request.unknown
         if change and not self.sockets:
             unknown += Attribute.CHANGE_REQUEST.to_bytes(2)
         if unknown:
             refusal = request.answer({Attribute.UNKNOWN_ATTRIBUTES: unknown}, error=420)
-            self._send(at, client, refusal)
+            self._send(local, client, refusal)
             return
         padding = request.get(Attribute.PADDING)
         if padding is not None and request.get(Attribute.RESPONSE_PORT) is not None:
-            self._send(at, client, request.answer({}, error=400))  # RFC 5780, 6.1
+            self._send(local, client, request.answer({}, error=400))  # RFC 5780, 6.1
             return
-        origin = self._reply_source(at, change)
+        origin = self._reply_source(local, change)
         has_cookie = request.tid.startswith(COOKIE)
         mapped, source, other = ADDRESS_ATTRIBUTES if has_cookie else RFC3489_ATTRIBUTES
         values: dict[Attribute, Address | bytes] = {mapped: client}
@@ -72,23 +72,23 @@ class StunServer:
             values |= {
                 Attribute.MAPPED_ADDRESS: client,
                 source: origin,
-                other: self._reply_source(at, CHANGE_HOST | CHANGE_PORT),
+                other: self._reply_source(local, CHANGE_HOST | CHANGE_PORT),
             }
         port = int.from_bytes((request.get(Attribute.RESPONSE_PORT) or b"")[:2])
         self._send(origin, (client[0], port or client[1]), request.answer(values))
 
-    def _reply_source(self, at: Address, change: int) -> Address:
-        host, port = at
+    def _reply_source(self, local: Address, change: int) -> Address:
+        host, port = local
         if change & CHANGE_HOST:
             host = self.other[0] if host == self.first[0] else self.first[0]
         if change & CHANGE_PORT:
             port = self.other[1] if port == self.first[1] else self.first[1]
         return host, port
 
-    def _on_datagram(self, at: Address, client: Address, data: bytes) -> None:
+    def _on_datagram(self, local: Address, client: Address, data: bytes) -> None:
         request = CODEC.decode(data)
         if isinstance(request, Binding) and request.kind == REQUEST:
-            self.answer(at, client, request)
+            self.answer(local, client, request)
 
     def _send(self, origin: Address, to: Address, message: Binding) -> None:
         if origin == self.first:

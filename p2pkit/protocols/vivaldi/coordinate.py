@@ -50,12 +50,12 @@ def origin(config: VivaldiConfig) -> Coordinate:
     return Coordinate(vector, config.height_min_s, config.error_max)
 
 
-def raw_distance_s(one: Coordinate, other: Coordinate) -> float:
+def raw_distance_s(own: Coordinate, other: Coordinate) -> float:
     """Return the Euclidean distance plus both heights, without adjustments."""
-    return dist(one.vector, other.vector) + one.height_s + other.height_s
+    return dist(own.vector, other.vector) + own.height_s + other.height_s
 
 
-def distance_s(one: Coordinate, other: Coordinate) -> float:
+def distance_s(own: Coordinate, other: Coordinate) -> float:
     """Return the predicted round-trip time between two nodes, in seconds.
 
     Both must have the same dimensions. Adjustments apply unless they would make the
@@ -63,39 +63,39 @@ def distance_s(one: Coordinate, other: Coordinate) -> float:
 
     Examples
     --------
-    >>> one = Coordinate((0.0, 0.0), 0.001, 0.1)
+    >>> own = Coordinate((0.0, 0.0), 0.001, 0.1)
     >>> other = Coordinate((0.03, 0.04), 0.002, 0.1, adjustment_s=-0.003)
-    >>> round(distance_s(one, other), 6)
+    >>> round(distance_s(own, other), 6)
     0.05
     """
-    raw_s = raw_distance_s(one, other)
-    adjusted_s = raw_s + one.adjustment_s + other.adjustment_s
+    raw_s = raw_distance_s(own, other)
+    adjusted_s = raw_s + own.adjustment_s + other.adjustment_s
     return adjusted_s if adjusted_s > 0.0 else raw_s
 
 
 def apply_force(
-    one: Coordinate, other: Coordinate, force_s: float, config: VivaldiConfig, rng: Rng
+    own: Coordinate, other: Coordinate, force_s: float, config: VivaldiConfig, rng: Rng
 ) -> Coordinate:
-    """Return `one` moved away from `other` by `force_s`, or toward it if negative.
+    """Return `own` moved away from `other` by `force_s`, or toward it if negative.
 
     The paper divides a step between position and height. Here, as in serf, the position
     takes the whole step, and the height changes by the step times the ratio of the
     summed heights to the distance.
     """
-    apart_s = dist(one.vector, other.vector)
-    height_s = one.height_s
+    apart_s = dist(own.vector, other.vector)
+    height_s = own.height_s
     if apart_s > EPSILON_S:
         scale = force_s / apart_s
-        away = [a - b for a, b in zip(one.vector, other.vector, strict=True)]
-        grown_s = scale * (one.height_s + other.height_s)
+        away = [a - b for a, b in zip(own.vector, other.vector, strict=True)]
+        grown_s = scale * (own.height_s + other.height_s)
         # Capped: the ratio explodes for points that nearly coincide.
         height_s += min(grown_s, config.step_max_s)
     else:
-        away = _random_direction(len(one.vector), rng)
+        away = _random_direction(len(own.vector), rng)
         scale = force_s
-    vector = tuple([a + scale * b for a, b in zip(one.vector, away, strict=True)])
+    vector = tuple([a + scale * b for a, b in zip(own.vector, away, strict=True)])
     height_s = max(height_s, config.height_min_s)
-    return Coordinate(vector, height_s, one.error, one.adjustment_s)
+    return Coordinate(vector, height_s, own.error, own.adjustment_s)
 
 
 def _random_direction(dimensions: int, rng: Rng) -> list[float]:

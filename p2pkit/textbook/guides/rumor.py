@@ -139,18 +139,18 @@ class _RumorStory:
         text = f"Round {self.round}: {who}, and it is news to {listed(new)}."
         return self.slide(text, self.calls)
 
-    def tell_rounds(self, told: int) -> Script:
+    def tell_rounds(self, shown_rounds: int) -> Script:
         """Narrate the first rounds, each rule when it first applies, and the end."""
         while self.wasted and self.round < MAX_ROUNDS:
             yield from self.run_round()
-            if self.round <= told:
+            if self.round <= shown_rounds:
                 yield self.tell_round()
             for tell in list(self.untold):
                 if slide := tell():
                     self.untold.remove(tell)
                     yield slide
         state = "the calls still go on" if self.wasted else "all spreaders have stopped"
-        if self.round > told + 1:
+        if self.round > shown_rounds + 1:
             yield self.slide(f"We skip to round {self.round}: {state}.")
         else:
             yield self.slide(f"After {counted(self.round, 'round')}, {state}.")
