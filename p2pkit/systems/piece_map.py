@@ -14,9 +14,9 @@ def piece_bar(pieces: int, count: int, width: int = 100) -> str:
     '·░▒▓'
     """
     wide = -(-count // width)
-    found = ""
-    for at in range(0, count, wide):
-        size = min(wide, count - at)
-        there = (pieces >> at & ((1 << size) - 1)).bit_count()
-        found += "·░▒▓█"[-(-3 * there // size) + (there == size)]
-    return found
+    bar = ""
+    for start in range(0, count, wide):
+        size = min(wide, count - start)
+        there = (pieces >> start & ((1 << size) - 1)).bit_count()
+        bar += "·░▒▓█"[-(-3 * there // size) + (there == size)]
+    return bar

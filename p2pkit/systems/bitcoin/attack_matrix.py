@@ -31,10 +31,10 @@ def _honest_sale(z: int, seed: int) -> runs.SaleOutcome:
     for _ in range(z):
         payer.mine()
     net.advance()
-    seen = shop.balance(confirmations=z)
+    confirmed = shop.balance(confirmations=z)
     payer.mine()
     net.advance()
-    return runs.SaleOutcome(seen, shop.balance(), net.trace)
+    return runs.SaleOutcome(confirmed, shop.balance(), net.trace)
 
 
 def measure_sales(
@@ -51,9 +51,9 @@ def measure_sales(
     confirmations that it waits for.
     """
     sell = partial(sell, **settings) if attacked else _honest_sale
-    done = [sell(z=z, seed=seed * SALES + number) for number in range(SALES)]
-    blocks = fmean(_count_mined(one.trace, miner) for one in done)
-    return Outcome(fmean(one.kept < one.seen for one in done), blocks, z)
+    sales = [sell(z=z, seed=seed * SALES + number) for number in range(SALES)]
+    blocks = fmean(_count_mined(sale.trace, miner) for sale in sales)
+    return Outcome(fmean(sale.kept < sale.seen for sale in sales), blocks, z)
 
 
 def mining(seed: int, attacked: bool, share: float, selfish: bool) -> Outcome:

@@ -54,7 +54,7 @@ class SelfishRelay(Relay):
         else:
             due = self.strategy.on_own_block(height)
         released = chain.best[shown + 1 : due + 1]
-        super().announce([chain.blocks[one.hash] for one in released])
+        super().announce([chain.blocks[entry.hash] for entry in released])
         return joined
 
     def announce(self, blocks: list[Block], but: Peer | None = None) -> None:

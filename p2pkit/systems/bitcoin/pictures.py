@@ -33,24 +33,28 @@ def block_tree(
     tree = _tree(trace)
     is_new = ax is None
     ax = axes_or_new(ax)
-    top = max(x.height for x in tree.blocks.values())
+    top = max(block.height for block in tree.blocks.values())
     tips = Counter(tree.tips.values())
-    shown = {name: x for name, x in tree.blocks.items() if x.height > top - heights}
-    if min(x.height for x in tree.blocks.values()) >= top - heights:
+    shown = {
+        name: block
+        for name, block in tree.blocks.items()
+        if block.height > top - heights
+    }
+    if min(block.height for block in tree.blocks.values()) >= top - heights:
         check_kinds(trace, EVENTS)  # else the dropped blocks are below those shown
     followed = {name for tip in tips for name in tree.branch(tip)}
-    for name, one in shown.items():
-        x = one.height
-        y = -one.lane
+    for name, block in shown.items():
+        x = block.height
+        y = -block.lane
         alpha = 1.0 if name in followed else 0.3
-        if parent := shown.get(one.parent):
+        if parent := shown.get(block.parent):
             ax.plot([x - 1, x], [-parent.lane, y], color="black", alpha=alpha, zorder=0)
-        color = block_color(one.number)
+        color = block_color(block.number)
         ax.scatter(x, y, 160, color, marker="s", alpha=alpha, edgecolors="black")
-        ax.text(x, y + 0.25, escape_mathtext(one.first), ha="center", fontsize=7)
+        ax.text(x, y + 0.25, escape_mathtext(block.first), ha="center", fontsize=7)
         if name in tips:
             ax.text(x, y - 0.4, f"tip of {tips[name]}", ha="center", fontsize=8)
-    lanes = 1 + max(one.lane for one in shown.values())
+    lanes = 1 + max(block.lane for block in shown.values())
     ax.set(yticks=[], ylim=(0.3 - lanes, 0.7))
     ax.locator_params("x", integer=True)
     if is_new:
@@ -79,9 +83,9 @@ def tips_in_time(trace: Iterable[Record], ax: Axes | None = None) -> Axes:
         ax.broken_barh(spans, (place - 0.4, 0.8), facecolors=colors)
     forks = [note.at_s for note in tree.notes.values() if note.text.startswith("fork")]
     ax.vlines(forks, -0.5, len(moves) - 0.5, "black", "dotted", label="fork")
-    turns = [record for record in records if isinstance(record.event, Reorganized)]
-    rows = [list(moves).index(turn.node) for turn in turns]
-    times_s = [turn.at_s for turn in turns]
+    reorgs = [record for record in records if isinstance(record.event, Reorganized)]
+    rows = [list(moves).index(reorg.node) for reorg in reorgs]
+    times_s = [reorg.at_s for reorg in reorgs]
     ax.plot(times_s, rows, "kX", mec="white", ms=9, label="reorganization")
     ax.set_yticks(range(len(moves)), list(map(escape_mathtext, moves)), fontsize=7)
     ax.set(xlim=(first_s, end_s), ylim=(len(moves) - 0.5, -0.5))

@@ -20,9 +20,12 @@ def _check_ledger(run: Any) -> Verdict:
         run[0].mine()
     run.advance(2 * MAX_LATENCY_S)
     tip = run[0].tip()
-    books = [(x.tip(), sum(x.balance(owner, 1) for owner in owners)) for x in run.alive]
+    books = [
+        (node.tip(), sum(node.balance(owner, 1) for owner in owners))
+        for node in run.alive
+    ]
     right = books.count((tip, 50 * COIN * tip.height))
-    detail = f"Heights and satoshis are {[(one.height, has) for one, has in books]}."
+    detail = f"Heights and satoshis are {[(top.height, sat) for top, sat in books]}."
     return Verdict(
         "all nodes agree on the chain and its coins", right, len(books), detail
     )

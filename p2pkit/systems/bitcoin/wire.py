@@ -8,11 +8,11 @@ from p2pkit.systems.bitcoin.protocol.wire import MESSAGE_TYPES as COMMANDS
 
 def types(payload: ByteSlices) -> Types:
     """Return the type of each message, by the command that follows its magic."""
-    found = Types.unknown(len(payload))
+    message_types = Types.unknown(len(payload))
     names = {command: kind.__name__ for command, kind in COMMANDS.items()}
     for command, name in (names | {b"tx": "Transaction"}).items():
-        found.codes[payload.has(4, command + b"\0")] = found.code(name)
-    return found
+        message_types.codes[payload.has(4, command + b"\0")] = message_types.code(name)
+    return message_types
 
 
 WIRE = Wire("bitcoin", look=types)

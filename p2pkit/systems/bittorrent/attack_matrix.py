@@ -101,12 +101,14 @@ def swarm_download(
         peers[-1].attack(torrent.magnet([seeder.ctx.me.address]))
     arena.sim.advance(1)
     for peer in leechers:
-        peer.meet([one.ctx.me.address for one in peers])
+        peer.meet([other.ctx.me.address for other in peers])
     arena.sim.run_until(lambda: len(done_s) == LEECHERS, LIMIT_S - 1)
     if kind is not Polluter:
         return arena.outcome(fmean(done_s + [LIMIT_S] * (LEECHERS - len(done_s))))
     starts = range(0, FILE_BYTES, PIECE_BYTES)
-    pieces = [(one.read(at, PIECE_BYTES), at) for one in stores for at in starts]
+    pieces = [
+        (store.read(start, PIECE_BYTES), start) for store in stores for start in starts
+    ]
     return arena.outcome(fmean(not data.startswith(*piece) for piece in pieces))
 
 
@@ -125,7 +127,7 @@ def swarm_free_riding(seed: int, attacked: bool, **settings: Any) -> Outcome:
             peer.take_part(torrent, MemoryStore(len(data)))
         else:
             peer.take_part(torrent, MemoryStore(data), (1 << torrent.count) - 1)
-        peer.meet([one.ctx.me.address for one in peers])
+        peer.meet([other.ctx.me.address for other in peers])
         peers.append(peer)
     arena.sim.advance(60)
     return attackers_share(arena)

@@ -67,7 +67,7 @@ class ProblemReporter:
         (self.permanent.add if is_lasting else self.permanent.discard)(source)
         if problem and self._shown.get(source) != problem:
             line = f"{source[:200]}: {problem}"  # both are untrusted input
-            warn("".join(one if one.isprintable() else "?" for one in line))
+            warn("".join(char if char.isprintable() else "?" for char in line))
         self._shown[source] = problem
 
 
@@ -107,12 +107,16 @@ def prepare(plan: NodePlan, *, share: Sequence[Path] = ()) -> Service:
 def _files_to_share(path: Path) -> list[File]:
     """List the files to share, without attributes if an existing torrent has none."""
     files, skipped = torrents.files_in(path)
-    for one in skipped:
-        warn(f"{one} is not shared: it is no readable file, or links out of the folder")
+    for name in skipped:
+        warn(
+            f"{name} is not shared: it is no readable file, or links out of the folder"
+        )
     plain = [File(file.path, file.length) for file in files if file.link is None]
     with suppress(P2PError, OSError):  # `_write_torrent` reports a conflicting file
         earlier = _read_torrent(_torrent_path(path)).files
-        if [replace(one, root=b"") for one in earlier if not one.is_padding] == plain:
+        if [
+            replace(file, root=b"") for file in earlier if not file.is_padding
+        ] == plain:
             return plain
     return files
 
@@ -154,7 +158,7 @@ def run_get(
         contacts += wanted.peers
     for note in wanted.notes:
         warn(note)
-    nodes = [parse_address(one) for one in bootstrap]
+    nodes = [parse_address(address) for address in bootstrap]
     seeds = isinstance(wanted, Metainfo) and not wanted.unknown and wanted.web_seeds
     if not (contacts or wanted.trackers or nodes or seeds):
         reason = (
@@ -162,8 +166,8 @@ def run_get(
             "of the DHT with --bootstrap HOST:PORT"
         )
         raise LocalProtocolError(reason)
-    for one in filter(None, (*contacts, *nodes, player)):
-        require_loopback(one, outside=outside)
+    for address in filter(None, (*contacts, *nodes, player)):
+        require_loopback(address, outside=outside)
     folder.mkdir(parents=True, exist_ok=True)
     getter = Downloader(contacts, wanted.trackers, nodes, outside=outside, http=player)
     try:

@@ -129,22 +129,22 @@ def spread(
     for i, peer in enumerate(peers[1:]):
         ended = peer.take_part(metainfo, MemoryStore(size))
         ended.then(lambda _, i=i: done_s.setdefault(i, sim.now()))
-        peer.meet([one.ctx.me.address for one in peers[: i + 1]])
-    seen: list[float] = []
+        peer.meet([other.ctx.me.address for other in peers[: i + 1]])
+    ratios: list[float] = []
     leaves_s = LIMIT_S if leaves is None else leaves * size / server
     while len(done_s) < leechers and sim.now() < LIMIT_S:
         if sim.now() >= leaves_s:
             nodes[0].stop()
-            if len({one.exchange.content.pieces for one in peers[1:]}) == 1:
+            if len({leecher.exchange.content.pieces for leecher in peers[1:]}) == 1:
                 break  # all have the same pieces; the rest are lost
         left_s = leaves_s - sim.now()
         sim.advance(left_s if 0 < left_s < SAMPLE_PERIOD_S else SAMPLE_PERIOD_S)
         if sim.now() > size / server:
-            seen += _interest_ratios([one.inspect() for one in peers[1:]])
+            ratios += _interest_ratios([leecher.inspect() for leecher in peers[1:]])
     times_s = tuple(done_s.get(i, inf) for i in range(leechers))
     uploads = [upload] * (leechers - free_riders) + [0.0] * free_riders
     bound_s = swarm_bound_s(size, server, uploads)
-    return SwarmResult(bound_s, times_s, mean(seen) if seen else 1.0)
+    return SwarmResult(bound_s, times_s, mean(ratios) if ratios else 1.0)
 
 
 def steady_interest(
@@ -173,10 +173,10 @@ def steady_interest(
     gap_s = size / upload / leechers
     samples = max(1, round(gap_s / SAMPLE_PERIOD_S))
     present = list[SimNode]()  # the seeder is the first
-    seen = list[float]()
+    ratios = list[float]()
     for i in range(2 * leechers + 1):
         listen = (f"127.1.0.{i + 1}", PORT)
-        known = [one.me.address for one in present]
+        known = [node.me.address for node in present]
         present.append(sim.add(f"n{i:03}", BitTorrent, listen, config=config))
         peer = present[-1].protocol
         if i:
@@ -187,16 +187,18 @@ def steady_interest(
         for _ in range(samples):
             sim.advance(gap_s / samples)
             if i > leechers:
-                seen += _interest_ratios([x.protocol.inspect() for x in present[1:]])
-            for one in [one for one in present[1:] if one.protocol.complete.done]:
-                one.stop()
-                present.remove(one)
-    validate(seen, "no two downloads overlapped: use more leechers", leechers)
-    return mean(seen)
+                ratios += _interest_ratios(
+                    [node.protocol.inspect() for node in present[1:]]
+                )
+            for node in [node for node in present[1:] if node.protocol.complete.done]:
+                node.stop()
+                present.remove(node)
+    validate(ratios, "no two downloads overlapped: use more leechers", leechers)
+    return mean(ratios)
 
 
 def _interest_ratios(seen: Sequence[dict[str, Any]]) -> Iterator[float]:
     """Yield for each leecher the share of the others that have a piece it lacks."""
-    for one in seen:
-        if one["leechers"] and one["pieces"] < one["count"]:
-            yield one["interesting"] / one["leechers"]
+    for state in seen:
+        if state["leechers"] and state["pieces"] < state["count"]:
+            yield state["interesting"] / state["leechers"]

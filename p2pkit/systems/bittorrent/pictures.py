@@ -26,19 +26,19 @@ def pieces(trace: Iterable[Record], ax: Axes | None = None) -> Axes:
     live view, rows are peers and columns are pieces; earlier pieces are darker and
     missing ones white. The initial seeder has no row.
     """
-    found = [
-        (one.node, one.event.index, one.at_s)
-        for one in select(trace, PieceVerified)
-        if isinstance(one.event, PieceVerified)
+    arrivals = [
+        (record.node, record.event.index, record.at_s)
+        for record in select(trace, PieceVerified)
+        if isinstance(record.event, PieceVerified)
     ]
-    if not found:
+    if not arrivals:
         reason = "no piece has come yet: have a node share something, others fetch it"
         raise LocalProtocolError(reason)
-    names = sorted({node for node, _, _ in found})
-    count = 1 + max(index for _, index, _ in found)
+    names = sorted({node for node, _, _ in arrivals})
+    count = 1 + max(index for _, index, _ in arrivals)
     times = [[math.nan] * count for _ in names]
-    for node, index, at_s in found:
-        times[names.index(node)][index] = at_s - found[0][2]
+    for node, index, at_s in arrivals:
+        times[names.index(node)][index] = at_s - arrivals[0][2]
     ax = axes_or_new(ax)
     ramp = load("matplotlib.colors", "view").LinearSegmentedColormap
     colors = ramp.from_list("wave", SPREAD_RAMP)

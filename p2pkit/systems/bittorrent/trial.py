@@ -34,18 +34,22 @@ def _check_downloads(run: Any) -> Verdict:
     """Check that all honest peers get the intact file, even next to the polluter."""
     names = [run[i].name for i in range(len(run)) if i != _POLLUTER]
     got = run.call_many([(name, "get", ()) for name in names], return_errors=True)
-    found = dict(zip(names, got, strict=True))
+    downloads = dict(zip(names, got, strict=True))
     return check_each(
-        "all nodes download the correct file", found, lambda one: one == _FILE
+        "all nodes download the correct file", downloads, lambda data: data == _FILE
     )
 
 
 def _check_bans(run: Any) -> Verdict:
     """Check that no peer rejects more corrupt pieces than the file has pieces."""
-    false = Counter(x.node for x in run.trace if isinstance(x.event, PieceRefused))
-    found = {node.name: false[node.name] for node in run.alive}
+    false = Counter(
+        record.node for record in run.trace if isinstance(record.event, PieceRefused)
+    )
+    rejected = {node.name: false[node.name] for node in run.alive}
     return check_each(
-        "few corrupt pieces are received", found, lambda one: one <= _TORRENT.count
+        "few corrupt pieces are received",
+        rejected,
+        lambda count: count <= _TORRENT.count,
     )
 
 

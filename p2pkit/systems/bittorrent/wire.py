@@ -15,7 +15,7 @@ CONNECT_BYTES = 16
 def types(payload: ByteSlices) -> Types:
     """Return the type of each message."""
     names = [kind.__name__ for kind in messages.MESSAGE_TYPES.values()]
-    found = Types.unknown(len(payload), [*names, "KeepAlive", "Handshake"])
+    message_types = Types.unknown(len(payload), [*names, "KeepAlive", "Handshake"])
     codes, min_len, max_len = (np.full(256, UNKNOWN, np.int64) for _ in range(3))
     for code, (number, kind) in enumerate(messages.MESSAGE_TYPES.items()):
         codes[number] = code
@@ -25,20 +25,22 @@ def types(payload: ByteSlices) -> Types:
     first = payload.byte(0)
     length = payload.length
     fits = (length >= min_len[first]) & (length <= max_len[first])
-    found.codes[:] = np.where(fits, codes[first], UNKNOWN)
-    found.codes[length == 0] = found.code("KeepAlive")
+    message_types.codes[:] = np.where(fits, codes[first], UNKNOWN)
+    message_types.codes[length == 0] = message_types.code("KeepAlive")
     has_preamble = payload.starts_with(messages.HANDSHAKE_PREFIX)
     is_handshake = has_preamble & (length == messages.HANDSHAKE_BYTES)
-    found.codes[is_handshake] = found.code("Handshake")
-    return found
+    message_types.codes[is_handshake] = message_types.code("Handshake")
+    return message_types
 
 
 def tracker(payload: ByteSlices) -> Types:
     """Return the type of each message between a peer and a tracker."""
-    found = Types.unknown(len(payload), ["Ask", "Answer"])
-    found.codes[payload.starts_with(b"GET /")] = found.code("Ask")
-    found.codes[payload.starts_with(b"HTTP/1.0 ")] = found.code("Answer")
-    return found
+    message_types = Types.unknown(len(payload), ["Ask", "Answer"])
+    message_types.codes[payload.starts_with(b"GET /")] = message_types.code("Ask")
+    message_types.codes[payload.starts_with(b"HTTP/1.0 ")] = message_types.code(
+        "Answer"
+    )
+    return message_types
 
 
 def is_tracker_connect(payload: ByteSlices) -> Mask:

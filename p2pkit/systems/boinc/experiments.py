@@ -78,8 +78,12 @@ def project(
             ctx.ring_until(0.0, most=1)  # a spot check
     ended = [unit for unit in db.units.values() if unit.state == "accepted"]
     # A last-digit difference between platforms is not an error.
-    wrong = sum(abs(float(one.output) - float(one.input)) > 0.5 for one in ended)
-    runs = len(db.tasks) + sum(one.is_checked for one in ended)
+    wrong = sum(abs(float(unit.output) - float(unit.input)) > 0.5 for unit in ended)
+    runs = len(db.tasks) + sum(unit.is_checked for unit in ended)
     banned = sum(host.is_banned for host, _ in crowd)
     outcome = Outcome(wrong / max(1, len(ended)), runs / max(1, units), banned)
-    return outcome, db, {host.name for host, one in crowd if one.kind != "honest"}
+    return (
+        outcome,
+        db,
+        {host.name for host, machine in crowd if machine.kind != "honest"},
+    )

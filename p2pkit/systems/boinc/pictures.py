@@ -94,7 +94,7 @@ def slipped(report: Any, truth: Iterable[Any], ax: Axes | None = None) -> Axes:
     wrong = set(report.wrong(truth))
     size = len(report.units)
     failed = {unit.index for unit in report.units if unit.state != "accepted"}
-    caught = {one.index for one in report.units if one.tasks_in("invalid")}
+    caught = {unit.index for unit in report.units if unit.tasks_in("invalid")}
     ax = ax or axes(height=2.4)
     width = 10 * ceil(sqrt(3 * size) / 10) or 1
     for label, some, color, marker in (

@@ -113,7 +113,7 @@ def _pickle_user_modules() -> Iterator[None]:
 def encode_inputs(inputs: Iterable[Any]) -> list[bytes]:
     """Serialize each input to the content of its input file."""
     try:
-        return [values.dumps(one) for one in inputs]
+        return [values.dumps(value) for value in inputs]
     except (TypeError, RecursionError) as error:
         reason = f"the inputs cannot be sent: {error}"
         raise LocalProtocolError(reason) from error

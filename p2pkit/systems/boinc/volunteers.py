@@ -106,7 +106,7 @@ class Project(Closing):
             kind, volunteers + 1, carrier=carrier, progress=progress, **options
         )
         crowd = enumerate(assign_kinds(self.cluster.config, volunteers), 1)
-        self.cluster.call_many((i, "become", (one,)) for i, one in crowd)
+        self.cluster.call_many((i, "become", (behavior,)) for i, behavior in crowd)
         invitation = self.cluster[0].invitation()
         self.url: str = invitation["url"]
         self.key: str = invitation["key"]
@@ -166,7 +166,7 @@ class Project(Closing):
         return Report(
             units,
             server.hosts(),
-            {one["host"]: one["kind"] for one in self._volunteer_details()},
+            {details["host"]: details["kind"] for details in self._volunteer_details()},
             server.inspect()["counts"],
             self.cluster.config.gflop,
             began_s,
@@ -230,7 +230,7 @@ class Project(Closing):
             return ""  # clients may attach at any time
         if not self._is_real and quiet_s > MAX_DEADLINES * cluster.config.allowed_s:
             return f"no unit ended in {MAX_DEADLINES} deadlines, so look at the faults"
-        gone = sum(one["has_left"] for one in self._volunteer_details())
+        gone = sum(details["has_left"] for details in self._volunteer_details())
         if quiet_s > cluster.config.allowed_s:
             gone += len(cluster) - len(cluster.alive)
         return str(cluster[0].starved(gone))
@@ -291,8 +291,10 @@ def grid(
             client.gather([future for future in futures if future.status != "error"])
         )
         results = [
-            _job_failed(i, one.exception()) if one.status == "error" else next(good)
-            for i, one in enumerate(futures)
+            _job_failed(i, future.exception())
+            if future.status == "error"
+            else next(good)
+            for i, future in enumerate(futures)
         ]
     return results if return_errors else _raise_if_failed(results)
 

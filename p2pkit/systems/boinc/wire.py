@@ -9,11 +9,13 @@ from p2pkit.systems.boinc.protocol.wire import MAX_BYTES
 
 def types(payload: ByteSlices) -> Types:
     """Classify each plain HTTP message as a request or a response."""
-    found = Types.unknown(len(payload), ["Request", "Response"])
+    message_types = Types.unknown(len(payload), ["Request", "Response"])
     asks = payload.starts_with(b"GET /") | payload.starts_with(b"POST /")
-    found.codes[asks] = found.code("Request")
-    found.codes[payload.starts_with(b"HTTP/1.")] = found.code("Response")
-    return found
+    message_types.codes[asks] = message_types.code("Request")
+    message_types.codes[payload.starts_with(b"HTTP/1.")] = message_types.code(
+        "Response"
+    )
+    return message_types
 
 
 # Not BOINC's own framing, which also delivers the parts of an unfinished upload

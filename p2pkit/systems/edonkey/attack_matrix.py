@@ -65,13 +65,15 @@ def pollution(seed: int, attacked: bool, hashes: bool) -> Outcome:
         for file in polluter.files.values():
             file.store.write(0, bytes(len(data)))
     arena.sim.advance(1)
-    downloads = [one.download(link) for one in downloaders]
+    downloads = [downloader.download(link) for downloader in downloaders]
     if not hashes:
         for downloader in downloaders:
             for file in downloader.files.values():
                 file.hashes = [_AnyHash()] * 6
     arena.sim.run_until(lambda: all(download.done for download in downloads), LIMIT_S)
-    return arena.outcome(fmean(not x.done or x.result != data for x in downloads))
+    return arena.outcome(
+        fmean(not download.done or download.result != data for download in downloads)
+    )
 
 
 ATTACKS = [

@@ -62,7 +62,7 @@ def run_get(
 ) -> None:
     """Download a link into a folder, keeping the verified parts of earlier runs."""
     link = protocol.Ed2kLink.parse(what)
-    servers = [parse_address(one) for one in bootstrap]
+    servers = [parse_address(server) for server in bootstrap]
     sources = [*link.sources, *map(parse_address, peers)]
     for address in (*servers, *sources):
         high_id(address[0])  # refuses IPv6

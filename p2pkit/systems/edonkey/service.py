@@ -61,8 +61,10 @@ def files_in(paths: Iterable[Path]) -> Iterator[Path]:
         if path.is_file():
             yield path
         elif path.is_dir():
-            inside = sorted(x for x in path.iterdir() if not x.name.startswith("."))
-            yield from files_in(one for one in inside if not one.is_symlink())
+            inside = sorted(
+                child for child in path.iterdir() if not child.name.startswith(".")
+            )
+            yield from files_in(child for child in inside if not child.is_symlink())
         else:
             reason = f"cannot share {path}: it is not a regular file or a folder"
             raise LocalProtocolError(reason)

@@ -41,9 +41,9 @@ def check_downloads(run: Any) -> Verdict:
     names = [run[i].name for i in range(FIREWALLED, len(run))]
     calls = [(name, "get", ()) for name in names]
     got = run.call_many(calls, timeout_s=DOWNLOAD_TIMEOUT_S, return_errors=True)
-    found = dict(zip(names, got, strict=True))
+    downloads = dict(zip(names, got, strict=True))
     return check_each(
-        "all nodes download the correct file", found, lambda one: one == CONTENT
+        "all nodes download the correct file", downloads, lambda data: data == CONTENT
     )
 
 

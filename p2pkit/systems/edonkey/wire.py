@@ -9,13 +9,15 @@ from p2pkit.systems.edonkey.protocol.wire import EDONKEY, HEADER, MESSAGE_TYPES
 
 def types(payload: ByteSlices) -> Types:
     """Return the type of each message; the codec separates Login from Hello."""
-    found = Types.unknown(len(payload))
+    message_types = Types.unknown(len(payload))
     is_plain = (payload.length >= HEADER.size) & (payload.byte(0) == EDONKEY)
     opcodes = payload.byte(HEADER.size - 1)
     for opcode, kind in MESSAGE_TYPES.items():
         if kind is not Login:
-            found.codes[is_plain & (opcodes == opcode)] = found.code(kind.__name__)
-    return found
+            message_types.codes[is_plain & (opcodes == opcode)] = message_types.code(
+                kind.__name__
+            )
+    return message_types
 
 
 WIRE = Wire("edonkey", look=types)

@@ -90,7 +90,7 @@ def run_get(
                 _report(root, folder / str(root), 0)
         return
     root, names = parse_path(what)
-    contacts = [Multiaddress.parse(one) for one in (*peers, *bootstrap)]
+    contacts = [Multiaddress.parse(address) for address in (*peers, *bootstrap)]
     if not contacts:
         reason = f"no peer was given to fetch {root} from: add --peer MULTIADDRESS"
         raise core.LocalProtocolError(reason)
@@ -132,7 +132,7 @@ async def _fetch(
             fetched.fail(core.P2PError(record.event.sentence("the node")))
 
     def on_dialed(dial: Operation[str]) -> None:
-        if dial.error and all(one.error for one in dials):
+        if dial.error and all(attempt.error for attempt in dials):
             fetched.fail(dial.error)
         elif dial.error and not fetched.done:
             warn(str(dial.error))

@@ -87,10 +87,10 @@ class ResponseBuilder:
         async def body(start: int, end: int) -> AsyncGenerator[bytes, None]:
             yield car.header(cid)
             sent = set[Cid]()
-            async for one in self._fetch_and_walk(chain(self.path[:-1], steps)):
-                if isinstance(one, Cid) and (dups == "y" or one not in sent):
-                    sent.add(one)
-                    yield car.section(one, self.blocks[one])
+            async for step in self._fetch_and_walk(chain(self.path[:-1], steps)):
+                if isinstance(step, Cid) and (dups == "y" or step not in sent):
+                    sent.add(step)
+                    yield car.section(step, self.blocks[step])
 
         kind = f"{IPLD}car; version=1; order=dfs; dups={dups}"
         tag = f"{cid}.car.{scope}.{dups}{span}"
@@ -99,8 +99,8 @@ class ResponseBuilder:
     def _walk_entity(self, cid: Cid, span: str) -> Iterator[object]:
         """Traverse a folder's listing, or a file's inclusive byte range FROM:TO."""
         node = self._open(cid)
-        if found := _ENTITY_BYTES.fullmatch(span):
-            ends = (int(one.replace("*", "-1")) for one in found.groups())
+        if match := _ENTITY_BYTES.fullmatch(span):
+            ends = (int(bound.replace("*", "-1")) for bound in match.groups())
             first, last = (n if n >= 0 else max(0, node.size + n) for n in ends)
             if node.is_folder:
                 return scan(self.blocks, cid)
@@ -111,9 +111,9 @@ class ResponseBuilder:
 
     def _file(self, cid: Cid, name: str) -> StreamedResponse:
         async def body(start: int, end: int) -> AsyncGenerator[bytes, None]:
-            async for one in self._fetch_and_walk(read(self.blocks, cid, start, end)):
-                if isinstance(one, bytes):
-                    yield one
+            async for step in self._fetch_and_walk(read(self.blocks, cid, start, end)):
+                if isinstance(step, bytes):
+                    yield step
 
         # The slash keeps a name from being read as a URL that states its own type.
         kind, encoding = mimetypes.guess_type("/" + self.options.get("filename", name))
@@ -127,7 +127,7 @@ class ResponseBuilder:
         here = quote(self.request.path.rstrip("/"))
         if b"index.html" in names:
             steps_to = self._fetch_and_walk(resolve(self.blocks, cid, ["index.html"]))
-            index = [one async for one in steps_to][-1]
+            index = [step async for step in steps_to][-1]
             if not self.request.path.endswith("/"):  # relative links need the slash
                 query = "".join(self.request.target.partition("?")[1:])
                 return Response(301, headers=(("Location", f"{here}/{query}"),))

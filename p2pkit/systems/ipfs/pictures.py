@@ -71,7 +71,9 @@ def dag(
                 {"arrowstyle": "->", "color": EDGE_COLOR, "shrinkA": 3, "shrinkB": 3},
                 zorder=1,
             )
-            names = [one.name for one in node.links if one.cid == child and one.name]
+            names = [
+                link.name for link in node.links if link.cid == child and link.name
+            ]
             (x, y) = places[cid]
             (to_x, to_y) = places[child]
             ax.text(

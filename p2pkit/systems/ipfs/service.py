@@ -85,8 +85,10 @@ def add_path(
         if path.is_symlink():
             return importer.node(DagNode(Kind.SYMLINK, os.readlink(bytes(path))))
         if path.is_dir():
-            inside = [one for one in path.iterdir() if hidden or one.name[0] != "."]
-            return importer.folder({one.name: link(one) for one in inside})
+            inside = [
+                child for child in path.iterdir() if hidden or child.name[0] != "."
+            ]
+            return importer.folder({child.name: link(child) for child in inside})
         if path.exists() and not path.is_file():  # a pipe or device may never end
             reason = f"{path} is neither a file nor a folder: move it away"
             raise LocalProtocolError(reason)
@@ -110,10 +112,10 @@ def write_path(root: Cid, blocks: Blocks, path: Path | str) -> None:
     measure(blocks, root)
     path = Path(path)
     with tempfile.TemporaryDirectory(".part", ".", path.parent) as scratch:
-        _extract(root, blocks, made := Path(scratch, path.name))
+        _extract(root, blocks, extracted := Path(scratch, path.name))
         if not os.path.lexists(path):
-            made.rename(path)
-        elif add_path(path, hidden=True) != add_path(made, hidden=True):
+            extracted.rename(path)
+        elif add_path(path, hidden=True) != add_path(extracted, hidden=True):
             reason = (
                 f"{path} is there and has other content: move it away, or choose "
                 "another folder"
@@ -135,4 +137,6 @@ def _extract(cid: Cid, blocks: Blocks, path: Path) -> None:
         path.symlink_to(os.fsdecode(node.data))
     else:
         with path.open("xb") as file:
-            file.writelines(one for one in read(blocks, cid) if isinstance(one, bytes))
+            file.writelines(
+                step for step in read(blocks, cid) if isinstance(step, bytes)
+            )

@@ -17,7 +17,7 @@ def _check_content(run: Any) -> Verdict:
     pairs = [(node, add) for node in range(len(run)) for add in adds]
     asked = [(node, "get", (add.result,)) for node, add in pairs]
     got = zip(run.call_many(asked, return_errors=True), pairs, strict=True)
-    wrong = [one for one, (_, add) in got if one != add.args[0]]
+    wrong = [content for content, (_, add) in got if content != add.args[0]]
     detail = f"One node received: {wrong[0]}" if wrong else ""
     return Verdict(
         "added content can be retrieved", len(pairs) - len(wrong), len(pairs), detail

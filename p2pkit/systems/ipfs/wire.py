@@ -9,10 +9,10 @@ from p2pkit.observe.capture.wires.wire import Wire
 
 def types(payload: ByteSlices) -> Types:
     """Classify Noise frames; the preceding negotiation is left to the codec."""
-    found = Types.unknown(len(payload))
+    message_types = Types.unknown(len(payload))
     length = payload.byte(0).astype(np.int64) << 8 | payload.byte(1)
-    found.codes[payload.length == 2 + length] = found.code("Noise")
-    return found
+    message_types.codes[payload.length == 2 + length] = message_types.code("Noise")
+    return message_types
 
 
 WIRE = Wire("libp2p", look=types, opening=b"\x07/noise\n")

@@ -19,14 +19,14 @@ def first_spy(seed: int, attacked: bool, protocol: Any) -> Outcome:
 
 def lookups(seed: int, attacked: bool, onion: bool) -> Outcome:
     """Measure the share of lookups whose key and originator the spies learn."""
-    seen = experiments.lookups(seed, SPY_SHARE * attacked, onion)
-    return Outcome(seen.exposed, 100 * SPY_SHARE * attacked, seen.latency_s)
+    stats = experiments.lookups(seed, SPY_SHARE * attacked, onion)
+    return Outcome(stats.exposed, 100 * SPY_SHARE * attacked, stats.latency_s)
 
 
 def correlation(seed: int, attacked: bool, guards: bool) -> Outcome:
     """Measure the share of users with spies at both ends of one of 40 circuits."""
-    seen = experiments.circuits(seed, SPY_SHARE * attacked, guards)
-    return Outcome(seen.exposed[-1], 100 * SPY_SHARE * attacked, 0.0)
+    stats = experiments.circuits(seed, SPY_SHARE * attacked, guards)
+    return Outcome(stats.exposed[-1], 100 * SPY_SHARE * attacked, 0.0)
 
 
 def census(seed: int, attacked: bool) -> Outcome:

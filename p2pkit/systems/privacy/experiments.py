@@ -59,9 +59,9 @@ class SpiedNetwork(GossipNetwork):
         self.spies: set[str] = set()
         super().__init__(protocol, nodes, seed, latency_s=LATENCY_S, **options)
         self.spies = {self.nodes[i].name for i in _spies(seed, nodes, spies)}
-        self.honest = [one for one in self.nodes if one.name not in self.spies]
+        self.honest = [node for node in self.nodes if node.name not in self.spies]
         if issubclass(protocol, Onion):
-            addresses = [one.me.address for one in self.nodes]
+            addresses = [node.me.address for node in self.nodes]
             if options.get("links"):
                 for node in self.nodes:
                     node.protocol.add_relays(addresses)
@@ -77,7 +77,7 @@ class SpiedNetwork(GossipNetwork):
     def sent_bytes(self, but: str = "") -> int:
         """Return the payload bytes sent so far, without those of one message type."""
         sent = total(node.counters for node in self.nodes).sent
-        return sum(it.payload_bytes for kind, it in sent.items() if kind != but)
+        return sum(count.payload_bytes for kind, count in sent.items() if kind != but)
 
 
 # Deanonymizing the source of a rumor.
@@ -96,7 +96,7 @@ def blame(records: Iterable[Record], spies: Collection[str]) -> dict[bytes, Addr
     `records` may be the trace of any cluster that spreads rumors; `spies` are names.
     """
     blamed: dict[bytes, Address] = {}
-    for record in sorted(select(records, Heard), key=lambda one: one.at_s):
+    for record in sorted(select(records, Heard), key=lambda record: record.at_s):
         event = record.event
         if record.node in spies and isinstance(event, Heard) and event.sender:
             blamed.setdefault(event.what, event.sender)
@@ -143,7 +143,7 @@ def first_spy(
     working = world.plan.link
 
     def is_seen() -> bool:
-        events = (one.event for one in world.log)
+        events = (record.event for record in world.log)
         return any(isinstance(event, Heard) and event.what == rumor for event in events)
 
     if world.spies:
@@ -159,7 +159,9 @@ def first_spy(
             world.sim.advance(LIMIT_S)
             world.plan.link = working
             world.log.clear()
-    return accuracy(blamed, {rumor_id(_rumor(x)): x.me.address for x in world.honest})
+    return accuracy(
+        blamed, {rumor_id(_rumor(node)): node.me.address for node in world.honest}
+    )
 
 
 def line(seed: int, spies: float = 0.1, nodes: int = 500, **settings: Any) -> Accuracy:
@@ -215,7 +217,7 @@ def broadcast_cost(
             raise LabError(reason)
         took_s.append(max(times) - began_s)
     sent = (world.sent_bytes(but) - setup_bytes for but in ("", "Tell"))
-    return BroadcastCost(fmean(took_s), *(one / rumors for one in sent))
+    return BroadcastCost(fmean(took_s), *(total_bytes / rumors for total_bytes in sent))
 
 
 # Linking senders to destinations.
@@ -249,9 +251,13 @@ EXIT_BYTES = 644
 
 def _observed_ends(log: Iterable[Record]) -> tuple[Address | None, Address | None]:
     """Return a circuit's sender and destination, as far as spies saw them."""
-    seen = {x.event.size_bytes: x.event for x in log if isinstance(x.event, Relayed)}
-    entry = seen.get(ENTRY_BYTES)
-    last = seen.get(EXIT_BYTES)
+    by_size = {
+        record.event.size_bytes: record.event
+        for record in log
+        if isinstance(record.event, Relayed)
+    }
+    entry = by_size.get(ENTRY_BYTES)
+    last = by_size.get(EXIT_BYTES)
     return entry.previous if entry else None, last.next if last else None
 
 
@@ -294,7 +300,7 @@ def hop_views(
 
     `packets` is a capture of one `Onion.send`; `path` is its relays and destination.
     """
-    nodes = {one.address: one for one in cluster.alive}
+    nodes = {node.address: node for node in cluster.alive}
     messages = packets.messages()
     rows = []
     ends = messages[["source", "destination"]]
@@ -310,7 +316,7 @@ def hop_views(
             "node": node.name,
             "peers": sorted({*own["source"], *own["destination"]} - {node.name}),
             "onion_bytes": len(onion),
-            "reads_message": any(message in one for one in readable),
+            "reads_message": any(message in data for data in readable),
         }
         rows.append(row)
     return rows
@@ -346,7 +352,7 @@ def lookups(
     # Fixed timers: round trips measured before the latency is set would cause resends.
     with settled_cluster(Kademlia, nodes, seed, min_timeout_s=LIMIT_S) as dht:
         dht.link(latency=Constant(LATENCY_S))
-        spy_ids = {dht[one].id for one in spying}
+        spy_ids = {dht[spy].id for spy in spying}
         for _ in range(count):
             user = asker = rng.choice([i for i in range(nodes) if i not in spying])
             key = rng.getrandbits(ID_BITS)

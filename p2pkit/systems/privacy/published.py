@@ -76,10 +76,10 @@ def rows(
 def _measure_line(options: ExperimentOptions) -> Iterator[Row]:
     for share in options.spies or SPY_SHARES:
         p = round(500 * share) / 500
-        found = [experiments.line(seed, p) for seed in options.seeds(ceil(6 / p))]
+        accuracies = [experiments.line(seed, p) for seed in options.seeds(ceil(6 / p))]
         setting = f"Dandelion on a line of 500, {p:.0%} spies"
         law = p * p / (1 - p)
-        precision, recall = zip(*found, strict=True)
+        precision, recall = zip(*accuracies, strict=True)
         expected = law * log(1 / p), "p^2 ln(1/p) / (1 - p)"
         yield _row(setting, "precision", precision, *expected, GATE_10PCT)
         yield _row(setting, "recall", recall, p, "p", GATE_10PCT)
@@ -93,7 +93,10 @@ def _measure_diffusion(options: ExperimentOptions) -> Iterator[Row]:
             for kind in (Diffusion, Dandelion)
         )
         for name in experiments.Accuracy._fields:
-            before, after = ([getattr(x, name) for x in it] for it in (plain, stems))
+            before, after = (
+                [getattr(accuracy, name) for accuracy in accuracies]
+                for accuracies in (plain, stems)
+            )
             yield _row(setting, f"diffusion's {name}", before)
             # Require 10 % less: "at most equal" would pass half the time without a
             # stem.
@@ -108,9 +111,11 @@ def _measure_crowds(options: ExperimentOptions) -> Iterator[Row]:
         setting = f"Crowds (a model), {honest} honest and {spies} corrupt members"
         for paths, published in enumerate(table, 3):
             run = partial(experiments.crowds, honest=honest, spies=spies, paths=paths)
-            found = [run(x, senders=ceil(500 / published)) for x in options.seeds(10)]
+            shares = [
+                run(seed, senders=ceil(500 / published)) for seed in options.seeds(10)
+            ]
             what = f"seen twice, {paths} paths"
-            yield _row(setting, what, found, published, source, gate)
+            yield _row(setting, what, shares, published, source, gate)
 
 
 def _measure_circuits(options: ExperimentOptions) -> Iterator[Row]:
@@ -133,13 +138,13 @@ def _measure_circuits(options: ExperimentOptions) -> Iterator[Row]:
             variance = 1 / (both * ROUNDS) + guards * (1 / entry - 1)
             seeds = options.seeds(ceil(1000 * variance / (ONION_NODES - c - 1)))
             run = partial(experiments.circuits, rounds=ROUNDS, nodes=ONION_NODES)
-            found = [run(seed, p, guards) for seed in seeds]
+            outcomes = [run(seed, p, guards) for seed in seeds]
             how = "with" if guards else "without"
             setting = f"onion routing {how} guards, c = {c} of n = {n}, r = {ROUNDS}"
-            shares = [x.compromised for x in found]
+            shares = [outcome.compromised for outcome in outcomes]
             q = (both, "q = c/n (c-1)/(n-1)")
             yield _row(setting, "circuits compromised", shares, *q, GATE_10PCT)
-            exposed = [one.exposed[-1] for one in found]
+            exposed = [outcome.exposed[-1] for outcome in outcomes]
             yield _row(setting, "users exposed", exposed, *law, GATE_10PCT)
 
 
@@ -152,9 +157,12 @@ def _measure_capture(options: ExperimentOptions) -> Iterator[Row]:
             sender = cluster[number % 8]
             to = cluster[(number + 3) % 8]
             message = b"secret number %d" % number
-            with redirect_stdout(io.StringIO()), cluster.capture(strict=True) as seen:
+            with (
+                redirect_stdout(io.StringIO()),
+                cluster.capture(strict=True) as packets,
+            ):
                 path = [*sender.send(to.address, message), to.address]
-            *relays, last = experiments.hop_views(cluster, seen, path, message)
+            *relays, last = experiments.hop_views(cluster, packets, path, message)
             ends = {sender.name, to.name}
             both_ends += [ends <= {relay["node"], *relay["peers"]} for relay in relays]
             payload += [relay["reads_message"] for relay in relays]

@@ -14,9 +14,9 @@ from p2pkit.systems.privacy.protocol import Dandelion, Onion
 def _survives_a_black_hole(run: Any) -> Verdict:
     run.pause(0)
     others = [run[i] for i in range(1, len(run))]
-    rumors = [one.publish(one.name.encode()) for one in others]
+    rumors = [node.publish(node.name.encode()) for node in others]
     run.advance(30)
-    known = [one.knows(rumor) for one in others for rumor in rumors]
+    known = [node.knows(rumor) for node in others for rumor in rumors]
     return Verdict("a silent stem peer stops no rumor", sum(known), len(known))
 
 

@@ -55,7 +55,7 @@ def fill(cluster: Cluster, values: int, size: int) -> dict[Id, bytes]:
     """Store `values` random values of `size` bytes; return them by key."""
     rng = seeded(cluster.seed, "values")
     data = [rng.randbytes(size) for _ in range(values)]
-    calls = [(i % len(cluster), "put", (one,)) for i, one in enumerate(data)]
+    calls = [(i % len(cluster), "put", (value,)) for i, value in enumerate(data)]
     return dict(zip(cluster.call_many(calls), data, strict=True))
 
 
@@ -64,7 +64,7 @@ def readable(cluster: Cluster, values: Mapping[Id, bytes]) -> set[Id]:
     alive = [i for i, node in enumerate(cluster) if node.state == "alive"]
     calls = [(alive[i % len(alive)], "get", (key,)) for i, key in enumerate(values)]
     got = cluster.call_many(calls, return_errors=True)
-    return {key for key, one in zip(values, got, strict=True) if one == values[key]}
+    return {key for key, value in zip(values, got, strict=True) if value == values[key]}
 
 
 def sampled_unavailability(
@@ -77,7 +77,7 @@ def sampled_unavailability(
     """
     places = placement(cluster).values()
     holds = np.array(
-        [[n.name in place for place in places] for n in cluster], np.float32
+        [[node.name in holders for holders in places] for node in cluster], np.float32
     )
     rng = np.random.default_rng(cluster.seed)
     shares = []
@@ -93,7 +93,12 @@ def _sent_bytes(cluster: Cluster, without: list[str]) -> Counter[str]:
     sent = Counter[str]()
     for node in cluster.snapshot().alive:
         if node.name not in without:
-            sent.update({k: one.payload_bytes for k, one in node.counters.sent.items()})
+            sent.update(
+                {
+                    kind: count.payload_bytes
+                    for kind, count in node.counters.sent.items()
+                }
+            )
     return sent
 
 

@@ -9,11 +9,11 @@ from p2pkit.core import Id
 
 def placement(cluster: Any) -> dict[Id, dict[str, int]]:
     """Return, for each key, the index of the fragment that each live node holds."""
-    found: dict[Id, dict[str, int]] = {}
+    by_key: dict[Id, dict[str, int]] = {}
     for node in cluster.alive:
         for key, index in node.inspect()["fragments"].items():
-            found.setdefault(Id.parse(key), {})[node.name] = index
-    return dict(sorted(found.items()))
+            by_key.setdefault(Id.parse(key), {})[node.name] = index
+    return dict(sorted(by_key.items()))
 
 
 def fragments_left(cluster: Any, without: Container[str] = ()) -> Counter[Id]:

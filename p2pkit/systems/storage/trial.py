@@ -64,7 +64,7 @@ def register_trial(*promises: str, **settings: Any) -> Trial:
         "nodes": 5, "chaos": CHAOS, "rate_hz": 60.0, "patience_s": 0.3,
         "merge": "last-writer", "resend_s": 0.2,
     }  # fmt: skip
-    claims = [GUARANTEES[one] for one in promises or GUARANTEES]
+    claims = [GUARANTEES[promise] for promise in promises or GUARANTEES]
     return Trial(Dynamo, _register_client, claims, **usual | settings)
 
 
@@ -83,7 +83,7 @@ def replicas_agree(run: Any) -> Verdict:
     for node in run.alive:
         for key, values in node.inspect()["data"].items():
             held.setdefault(key, []).append(values)
-    wrong = [one for one in held.values() if one != one[:1] * run.config.n]
+    wrong = [copies for copies in held.values() if copies != copies[:1] * run.config.n]
     detail = f"The holders of one key have {wrong[0]}." if wrong else ""
     return Verdict("replicas agree", len(held) - len(wrong), len(held), detail)
 
@@ -102,12 +102,12 @@ def replaces_what_was_read(run: Any) -> Verdict:
             if call.outcome == "ok":
                 replaced.update(read.get(call.node, ()))
                 written.append(call)
-    keys = sorted({one.args[0] for one in written})
+    keys = sorted({put.args[0] for put in written})
     current = {value for key in keys for value in run.alive[0].get(key).values}
     wrong = [
-        f"{'Back again' if value in current else 'Lost unread'}: {one}"
-        for one in written
-        if (value := one.args[1]) in current & replaced
+        f"{'Back again' if value in current else 'Lost unread'}: {put}"
+        for put in written
+        if (value := put.args[1]) in current & replaced
         or value not in current | maybe_replaced
     ]
     claim = "a write replaces what its client read, and nothing else"
@@ -130,8 +130,10 @@ SIBLINGS_TRIAL = Trial(
 
 def counts_every_increment(run: Any) -> Verdict:
     """Check that each node's counter equals the sum of all increments."""
-    done = [x for x in run.history if (x.verb, x.outcome) == ("increment", "ok")]
-    total = sum(one.args[1] for one in done)
+    done = [
+        call for call in run.history if (call.verb, call.outcome) == ("increment", "ok")
+    ]
+    total = sum(call.args[1] for call in done)
     counts = [n.count(KEY) for n in run.alive]
     detail = f"Clients added {total}, and nodes have {counts}."
     claim = "every increment counts once"

@@ -14,7 +14,9 @@ def stream_pollution(seed: int, attacked: bool, hashes: bool) -> Outcome:
     source, *viewers = nodes = [arena.add(Stream) for _ in range(9)]
     nodes += [arena.add(StreamPolluter, attacks=True) for _ in range(3 * attacked)]
     for relay in (viewer.spreading for viewer in viewers):
-        relay.playback.on_segment = lambda one: played.append(b"".join(one.chunks))
+        relay.playback.on_segment = lambda segment: played.append(
+            b"".join(segment.chunks)
+        )
         if not hashes:
             relay.buffer.is_valid = lambda _: True
     join_all(arena, nodes, seed)
@@ -23,7 +25,7 @@ def stream_pollution(seed: int, attacked: bool, hashes: bool) -> Outcome:
         source.publish(segment)
         arena.sim.advance(1)
     arena.sim.advance(5)
-    intact = sum(one in segments for one in played)
+    intact = sum(segment in segments for segment in played)
     return arena.outcome(1 - intact / (len(viewers) * len(segments)))
 
 

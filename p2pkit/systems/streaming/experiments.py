@@ -94,7 +94,8 @@ def show(
         raise LocalProtocolError(reason)
     lines = [source or 10.0 * rate, *uploads]
     configs = [
-        StreamConfig.of(**{"upload": MAX_UTILIZATION * x} | settings) for x in lines
+        StreamConfig.of(**{"upload": MAX_UTILIZATION * rate_limit} | settings)
+        for rate_limit in lines
     ]
     crowd = UploadNetwork(Stream, configs, lines, seed)
     rng = seeded(seed, "failure")
@@ -103,7 +104,9 @@ def show(
     def until_the_end() -> None:
         end = camera.protocol.spreading.playback.playhead
         for _ in range(int(configs[0].deadline_s) + 3):
-            if any(one.protocol.spreading.playback.playhead < end for one in audience):
+            if any(
+                viewer.protocol.spreading.playback.playhead < end for viewer in audience
+            ):
                 crowd.advance(1)
 
     camera.protocol.film(WARM_UP_S, rate)
@@ -111,14 +114,16 @@ def show(
     until_the_end()
     crowd.trace.clear()
     source_before = crowd.sent_bytes()[0]
-    sent_before = {one: one.protocol.spreading.uplink.sent_bytes for one in audience}
+    sent_before = {
+        viewer: viewer.protocol.spreading.uplink.sent_bytes for viewer in audience
+    }
     camera.protocol.film(seconds, rate)
     crowd.advance(first_s := seconds // 2 + rng.random())
     if failure:
         getattr(audience.pop(rng.randrange(len(audience))), failure)()
     crowd.advance(seconds - first_s + 0.01)
     until_the_end()
-    stayed = {one.name for one in audience}
+    stayed = {viewer.name for viewer in audience}
     published_s = {event.number: at_s for at_s, _, event in crowd.events(Published)}
     delays_s = [
         at_s - published_s[event.number]
@@ -131,7 +136,8 @@ def show(
         delay_s=mean(delays_s or [inf]),
         stalled=len(stayed & {name for _, name, _ in crowd.events(Stalled)}),
         leaves=sum(
-            x.protocol.spreading.uplink.sent_bytes == sent_before[x] for x in audience
+            viewer.protocol.spreading.uplink.sent_bytes == sent_before[viewer]
+            for viewer in audience
         ),
         trace=crowd.trace,
     )

@@ -26,9 +26,9 @@ def buffers(trace: Iterable[Record], ax: Axes | None = None) -> Axes:
     marks the start of each stall, which may be too short for its hatched bar to show.
     """
     rows: dict[str, list[tuple[float, Buffered | Stalled]]] = {}
-    for one in select(trace, Buffered, Stalled):
-        if isinstance(one.event, Buffered | Stalled):
-            rows.setdefault(one.node, []).append((one.at_s, one.event))
+    for record in select(trace, Buffered, Stalled):
+        if isinstance(record.event, Buffered | Stalled):
+            rows.setdefault(record.node, []).append((record.at_s, record.event))
     if not rows:
         reason = (
             "no viewer has a segment yet: have a node film() or publish(), and wait"
@@ -38,7 +38,9 @@ def buffers(trace: Iterable[Record], ax: Axes | None = None) -> Axes:
     names = sorted(rows)
     first_s = min(row[0][0] for row in rows.values())
     last_s = max(row[-1][0] for row in rows.values())
-    full_s = max(_buffer_level_s(x) for row in rows.values() for _, x in row) or 1.0
+    full_s = (
+        max(_buffer_level_s(event) for row in rows.values() for _, event in row) or 1.0
+    )
     for y, name in enumerate(names):
         ends_s = [at_s for at_s, _ in rows[name][1:]]
         outline = []

@@ -139,7 +139,7 @@ class Camera:
         duration_s = self._duration_s
         if not self._is_live:  # a wrong target duration must not delay players
             stated_s = playlist.target_s if playlist.target_s > 0 else 0
-            longest_s = max(one.duration_s for one in playlist.items)
+            longest_s = max(listed.duration_s for listed in playlist.items)
             stated_s = min(m.MAX_SEGMENT_S, stated_s, 2 * max(duration_s, longest_s))
             self._target_s = max(1, int(max(stated_s, duration_s) + 0.5))
         elif int(duration_s + 0.5) > self._target_s:
@@ -169,14 +169,16 @@ class Camera:
         """Return the playlist, or a master playlist's first variant with video."""
         file = self.path
         if file.is_dir():
-            if not (found := sorted(file.glob("*.[mM]3[uU]8"))):
+            if not (playlists := sorted(file.glob("*.[mM]3[uU]8"))):
                 raise SourceError(file, "has no .m3u8 file")
-            if len(found) > 1:
-                found = [one for one in found[:20] if self._is_master(one)] or found
-            if len(found) > 1:
-                then = f"{found[0].name} is sent unless you name another"
+            if len(playlists) > 1:
+                playlists = [
+                    path for path in playlists[:20] if self._is_master(path)
+                ] or playlists
+            if len(playlists) > 1:
+                then = f"{playlists[0].name} is sent unless you name another"
                 self._report(SourceError(file, "has several playlists"), then)
-            file = found[0]
+            file = playlists[0]
         playlist = self._read_playlist(file)
         if playlist.variants:
             chosen = playlist.variants[0]

@@ -33,9 +33,11 @@ def _check_eviction(run: Any) -> Verdict:
     """Check that all nodes have dropped their links to the paused viewer."""
     run.advance(15)
     alive = [node for node in run.snapshot().nodes if node.state == "alive"]
-    found = {node.name: [edge.to.address for edge in node.edges] for node in alive}
+    neighbors = {node.name: [edge.to.address for edge in node.edges] for node in alive}
     return check_each(
-        "an unresponsive peer is dropped", found, lambda x: run[2].address not in x
+        "an unresponsive peer is dropped",
+        neighbors,
+        lambda addresses: run[2].address not in addresses,
     )
 
 

@@ -17,21 +17,23 @@ def sybil_vote_attack(seed: int, attacked: bool, signed: bool) -> Outcome:
     honest = [arena.add(Updates, key=key) for _ in range(8)]
     sybils = [arena.add(Updates, attacks=True) for _ in range(3 * attacked)]
     join_all(arena, honest + sybils, seed)
-    for one in honest[:2] + sybils:
-        one.share("tool", b"evil" if one in sybils else b"good")
+    for node in honest[:2] + sybils:
+        node.share("tool", b"evil" if node in sybils else b"good")
     if signed:
         honest[0].release(secret)
     arena.sim.advance(3)
-    for one in honest[2:]:
-        arena.sim.run(one.refresh(), 60)
-        arena.sim.run(one.fetch("tool"), 60)
-    return arena.outcome(fmean(one.read("tool") != b"good" for one in honest[2:]))
+    for node in honest[2:]:
+        arena.sim.run(node.refresh(), 60)
+        arena.sim.run(node.fetch("tool"), 60)
+    return arena.outcome(fmean(node.read("tool") != b"good" for node in honest[2:]))
 
 
 def rollback(seed: int, attacked: bool, versions: bool) -> Outcome:
     """Measure the share of 10 machines that roll back to a replayed release."""
     count, crowd = replay(10, seed, versions=versions, replayed=attacked)
-    publisher, replayer, *others = (one / 1e3 for one in crowd.sent_bytes())
+    publisher, replayer, *others = (
+        sent_bytes / 1e3 for sent_bytes in crowd.sent_bytes()
+    )
     return Outcome(count / 10, replayer, publisher + sum(others))
 
 

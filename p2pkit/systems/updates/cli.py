@@ -47,12 +47,12 @@ def prepare(
     is_publisher = share and not plan.config.key
     secret = _load_secret(state / "secret") if state and is_publisher else b""
     shelf = PackageScanner(share, warn)
-    found = shelf.scan()
+    packages = shelf.scan()
 
     @asynccontextmanager
     async def mirroring(node: NetNode) -> AsyncIterator[dict[str, Any]]:
         depot = node.protocol.spreading
-        line: dict[str, Any] = {"event": "serving", "files": len(found)}
+        line: dict[str, Any] = {"event": "serving", "files": len(packages)}
         if secret:
             depot.trust.key = public_key(secret)
             line["key"] = depot.trust.key.hex()
@@ -61,8 +61,8 @@ def prepare(
         async with AsyncExitStack() as stack:
             cache = stack.enter_context(TemporaryDirectory(prefix="p2pkit-updates-"))
             depot.store = DiskStore(Path(cache))
-            depot.store.shared = {entry.id: path for entry, path in found.items()}
-            depot.offer(tuple(found))
+            depot.store.shared = {entry.id: path for entry, path in packages.items()}
+            depot.offer(tuple(packages))
             if http:
                 url = await start_server(stack, http, Mirror(node, warn).answer) + "/"
                 apt = f"deb [trusted=yes] {url} ./"
@@ -86,12 +86,12 @@ async def _rescan_loop(
         if secret and (release is None or release.entries != depot.directory.shared):
             node.release(secret)
         await asyncio.sleep(SCAN_INTERVAL_S)
-        found = await asyncio.to_thread(shelf.scan)
-        if found != before:
-            before = found
+        packages = await asyncio.to_thread(shelf.scan)
+        if packages != before:
+            before = packages
             try:
-                depot.offer(tuple(found))
-                store.shared = {entry.id: path for entry, path in found.items()}
+                depot.offer(tuple(packages))
+                store.shared = {entry.id: path for entry, path in packages.items()}
             except LocalProtocolError as error:
                 warn(str(error))
 

@@ -110,7 +110,7 @@ def rollout(
         came = [*crowd.events(Fetched), *crowd.events(Delivered)]
         times_s = [at_s - began_s for at_s, name, _ in came if name != publisher]
     times_s += [inf] * (machines - len(times_s))
-    copies = tuple(one / PATCH_BYTES for one in crowd.sent_bytes())
+    copies = tuple(sent_bytes / PATCH_BYTES for sent_bytes in crowd.sent_bytes())
     return Rollout(tuple(times_s), copies)
 
 
@@ -133,13 +133,13 @@ def replay(
     release(b"mended")
     crowd.advance(3)
     if not versions:
-        for one in others:
-            one.spreading.trust.is_newer = lambda _: True
+        for node in others:
+            node.spreading.trust.is_newer = lambda _: True
     if replayed:
         for peer in replayer.views.active:
             replayer.links.send(peer, old)
     crowd.advance(3)
-    return sum(one.read("patch") == b"with a hole" for one in others), crowd
+    return sum(node.read("patch") == b"with a hole" for node in others), crowd
 
 
 def _build_fleet(

@@ -85,7 +85,11 @@ class PackageScanner:
 
     def _paths(self) -> Iterator[Path]:
         for root in self.roots:
-            below = [Path(at, name) for at, _, names in os.walk(root) for name in names]
+            below = [
+                Path(folder, name)
+                for folder, _, names in os.walk(root)
+                for name in names
+            ]
             for path in sorted(below) or [root]:
                 is_package = path.suffix == ".deb" or indexes.project_of(path.name)
                 if is_package and path.name[0] != "." and os.path.isfile(path):
@@ -157,9 +161,9 @@ class Mirror:
 
     async def answer(self, request: Request) -> Response | StreamedResponse:
         """Respond to an HTTP request from pip or apt."""
-        match [one for one in request.path.split("/") if one not in ("", ".")]:
+        match [part for part in request.path.split("/") if part not in ("", ".")]:
             case []:
-                names = [one.name for one in await self._entries()]
+                names = [entry.name for entry in await self._entries()]
                 return text(200, "\n".join(names) or ("no peer shares a package yet"))
             case ["simple", *project] if len(project) < 2:
                 name = indexes.normalize_name("".join(project))
@@ -227,8 +231,10 @@ class Mirror:
             return data
 
         async def read(start: int, end: int) -> AsyncGenerator[bytes, None]:
-            for at in range(start - start % size, end, size):
-                yield (await block(at // size))[max(0, start - at) : end - at]
+            for offset in range(start - start % size, end, size):
+                yield (await block(offset // size))[
+                    max(0, start - offset) : end - offset
+                ]
 
         await block(0)  # fail early, while an error response can still be sent
         headers = (("Content-Type", "application/octet-stream"),)

@@ -79,7 +79,7 @@ class Regtest:
 
 def share_of(miner: Bitcoin, judge: Bitcoin) -> float:
     """Return the fraction of blocks in `judge`'s best chain that pay `miner`."""
-    blocks = [judge.chain.blocks[one.hash] for one in judge.chain.best[1:]]
+    blocks = [judge.chain.blocks[entry.hash] for entry in judge.chain.best[1:]]
     locks = [block.transactions[0].outputs[0].lock for block in blocks]
     return locks.count(miner.wallet.lock) / max(len(locks), 1)
 
@@ -116,15 +116,18 @@ def fork_rate(
 ) -> float:
     """Return the fraction of heights at which more than one block was mined.
 
-    A block needs `delay_s` from any miner to any other: three trips of a third each.
+    A block takes `delay_s` to travel between any two miners: relaying it needs three
+    messages, and each takes a third of that time.
     With n forks, expect a relative error of 1 / sqrt(n).
     """
     # Only their ratio matters, and links cannot take minutes: use a 1 s interval.
     net = Regtest(seed, Link(latency=Constant(delay_s / interval_s / 3)), timeout_s=600)
-    for one in net.overlay(miners, topologies.complete(miners)):
-        one.mine_every(miners)
+    for miner in net.overlay(miners, topologies.complete(miners)):
+        miner.mine_every(miners)
     net.advance(blocks)
-    events = [x.event for x in net.trace if isinstance(x.event, BlockAccepted)]
+    events = [
+        record.event for record in net.trace if isinstance(record.event, BlockAccepted)
+    ]
     mined = Counter(event.height for event in events if event.sender is None)
     return sum(count > 1 for count in mined.values()) / max(len(mined), 1)
 
@@ -155,17 +158,18 @@ def race(nodes: int = 12, seed: int = 7, z: int = 0) -> SaleOutcome:
     for _ in range(z):
         miner.mine()
         net.advance()
-    seen = shop.balance(confirmations=z)
+    confirmed = shop.balance(confirmations=z)
     miner.mine()
     net.advance()
-    return SaleOutcome(seen, shop.balance(), net.trace)
+    return SaleOutcome(confirmed, shop.balance(), net.trace)
 
 
 def double_spend(share: float, z: int, give_up: int = 10, seed: int = 7) -> SaleOutcome:
     """Pay a shop that waits for `z` blocks, while secretly mining a conflicting branch.
 
-    The attacker pays when it is one block ahead, so catching up, as in the formulas,
-    means winning. It stops when it is `give_up` blocks behind.
+    The attacker pays when it is already one block ahead. It therefore wins as soon as
+    it catches up, which is what the formulas assume. It gives up when it is `give_up`
+    blocks behind.
     """
     require_share(share)
     net = Regtest(seed)
@@ -183,10 +187,10 @@ def double_spend(share: float, z: int, give_up: int = 10, seed: int = 7) -> Sale
     honest.mine_every(INTERVAL_S / (1 - share))
     secret.mine_every(INTERVAL_S / share)
     net.until(lambda: shop.tip().height > z)
-    seen = shop.balance(confirmations=z)
+    confirmed = shop.balance(confirmations=z)
     net.until(lambda: not 0 <= honest.tip().height - secret.tip().height < give_up)
     reveal_chain(net, secret, honest)
-    return SaleOutcome(seen, shop.balance(), net.trace)
+    return SaleOutcome(confirmed, shop.balance(), net.trace)
 
 
 def reveal_chain(net: Regtest, secret: Bitcoin, honest: Bitcoin) -> None:
@@ -243,32 +247,36 @@ def eclipse(
     world.mine_every(INTERVAL_S / (1 - victim_share))
     victim.mine_every(INTERVAL_S / victim_share)
     net.until(lambda: shop.tip().height > z)
-    seen = shop.balance(confirmations=z)
+    confirmed = shop.balance(confirmations=z)
     reveal_chain(net, victim, world)
-    return SaleOutcome(seen, shop.balance(), net.trace)
+    return SaleOutcome(confirmed, shop.balance(), net.trace)
 
 
 def fee_market(demand: float, blocks: int = 20, seed: int = 7) -> list[tuple[int, int]]:
     """Return the fee rate of each payment, and for how many blocks it has waited.
 
-    A block holds ten payments; `demand` times as many are made during `blocks` blocks.
+    A block holds ten payments. Before each of the first `blocks` blocks, `demand` times
+    that many are made.
     """
     net = Regtest(seed, max_block_bytes=2_550, halving_blocks=210_000)
     rng = seeded(seed, "fees")
     payer = net.add()
     each = max(1, round(10 * demand))
     miner = net.add(payer)
-    made = []
+    payments = []
     payer.mine(each * blocks)  # one coin per payment, so that they are independent
     net.advance()
     for _ in range(blocks):
         for rate in rng.choices(range(1, 101), k=each):
             paid = payer.pay(miner.wallet_address(), COIN, rate)
-            made.append((rate, paid, miner.tip().height))
+            payments.append((rate, paid, miner.tip().height))
         net.advance()
         miner.mine()
         net.advance()
     while miner.mempool.entries:
         miner.mine()
     end = miner.tip().height + 1
-    return [(rate, end - miner.confirmations(x.result) - at) for rate, x, at in made]
+    return [
+        (rate, end - miner.confirmations(payment.result) - height)
+        for rate, payment, height in payments
+    ]

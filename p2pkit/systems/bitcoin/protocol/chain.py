@@ -51,7 +51,9 @@ class Chain:
 
     def _reorganize(self, tip: Entry) -> TipChange:
         """Disconnect blocks back to the fork point, then connect the new branch."""
-        branch = [*takewhile(lambda one: one.hash in self.stale, tip.ancestors())][::-1]
+        branch = [*takewhile(lambda entry: entry.hash in self.stale, tip.ancestors())][
+            ::-1
+        ]
         fork = branch[0].height
         old = self.best[fork:]
         self._rewind(fork)
@@ -84,9 +86,13 @@ class Chain:
 
     def drop_stale(self, hashes: set[bytes]) -> None:
         """Drop some stale blocks and all their descendants."""
-        for one in sorted(self.stale.values(), key=lambda one: one.height):
-            if one.hash in hashes or one.header.parent not in self.entries:
-                del self.entries[one.hash], self.blocks[one.hash], self.stale[one.hash]
+        for entry in sorted(self.stale.values(), key=lambda entry: entry.height):
+            if entry.hash in hashes or entry.header.parent not in self.entries:
+                del (
+                    self.entries[entry.hash],
+                    self.blocks[entry.hash],
+                    self.stale[entry.hash],
+                )
 
     def locator(self) -> tuple[bytes, ...]:
         """Return a block locator: the last ten hashes, then in doubling steps."""

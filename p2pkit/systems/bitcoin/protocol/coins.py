@@ -42,19 +42,21 @@ class Coins:
     def connect(self, block: Block, height: int) -> None:
         """Apply a block atomically; if it is invalid, raise and change nothing."""
         coinbase, *payments = block.transactions
-        made = dict(coins_of(coinbase, height))
+        created = dict(coins_of(coinbase, height))
         spent: dict[Outpoint, Coin] = {}
         reward = subsidy(height, self.config.halving_blocks)
         for tx in payments:
             for outpoint, *_ in tx.inputs:
-                source = made if outpoint in made else self.unspent
+                source = created if outpoint in created else self.unspent
                 is_unspent = outpoint in source and outpoint not in spent
                 require(is_unspent, "bad-txns-inputs-missingorspent")
                 spent[outpoint] = source[outpoint]
-            reward += self.fee(tx, [spent[one.spends] for one in tx.inputs], height)
-            made.update(coins_of(tx, height))
+            reward += self.fee(
+                tx, [spent[tx_input.spends] for tx_input in tx.inputs], height
+            )
+            created.update(coins_of(tx, height))
         require(coinbase.value <= reward, "bad-cb-amount")
-        self.unspent |= made
+        self.unspent |= created
         for outpoint in spent:
             del self.unspent[outpoint]
         if spent:

@@ -37,9 +37,9 @@ def short_ids(header: Header, nonce: int, peer: Peer) -> Callable[[Transaction],
 
 
 def decode_indices(gaps: Iterable[int], count: int) -> list[int]:
-    found = [end - 1 for end in accumulate(gap + 1 for gap in gaps)]
-    require(count > max(found, default=0), "bad-cmpctblock-index")
-    return found
+    indices = [end - 1 for end in accumulate(gap + 1 for gap in gaps)]
+    require(count > max(indices, default=0), "bad-cmpctblock-index")
+    return indices
 
 
 class CompactRelay:
@@ -94,10 +94,12 @@ class CompactRelay:
         known = {
             name(entry.tx): entry.tx for entry in self.node.mempool.entries.values()
         }
-        slots = [known.get(one) for one in message.short_ids]
-        given = message.prefilled
-        where = decode_indices((gap for gap, _ in given), len(slots) + len(given))
-        for place, (_, tx) in zip(where, given, strict=True):
+        slots = [known.get(short_id) for short_id in message.short_ids]
+        prefilled = message.prefilled
+        where = decode_indices(
+            (gap for gap, _ in prefilled), len(slots) + len(prefilled)
+        )
+        for place, (_, tx) in zip(where, prefilled, strict=True):
             slots.insert(place, tx)
         return slots
 

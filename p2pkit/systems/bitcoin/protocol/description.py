@@ -42,7 +42,7 @@ def pay(node: Actor, to: Actor | None = None, coins: float = 1.0) -> Script:
     """Pay coins to a node; a random one if none is chosen."""
     require_between("coins", coins, 1 / COIN, 21_000_000)
     stage = node.stage
-    to = to or stage.pick(one for one in stage.alive if one.index != node.index)
+    to = to or stage.pick(peer for peer in stage.alive if peer.index != node.index)
     address = yield to.wallet_address()
     txid = yield node.pay(address, round(coins * COIN))
     return f"{node} paid {coins:g} BTC to {to} in transaction {txid[:8]}."
@@ -52,7 +52,7 @@ def _fund_wallets(stage: Stage) -> Script:
     """Mine a few blocks, and pay every other node from the rewards."""
     for miner in stage.alive[:MINERS]:
         yield miner.mine(2)
-        yield from await_agreement(stage, "the best chain", lambda one: one.tip())
+        yield from await_agreement(stage, "the best chain", lambda node: node.tip())
     for node in stage.alive[MINERS:][:MAX_FUNDED]:
         yield from pay(stage[0], node, 2.0)
     yield stage[0].mine()
@@ -74,14 +74,16 @@ def _look(node: Bitcoin) -> Look:
 def _tables(node: Bitcoin) -> Iterator[PanelTable]:
     yield PanelTable("Wallet", ("balance (BTC)",), [(f"{node.balance() / COIN:.4f}",)])
     waiting = node.mempool.entries.items()
-    rows = ((to_hex(txid)[:8], one.fee, one.rate) for txid, one in waiting)
+    rows = ((to_hex(txid)[:8], entry.fee, entry.rate) for txid, entry in waiting)
     yield PanelTable("Mempool", ("transaction", "fee (sat)", "fee rate"), rows)
     chain = node.chain
-    blocks = ((one.height, to_hex(one.hash)[-8:]) for one in reversed(chain.best[-6:]))
+    blocks = (
+        (entry.height, to_hex(entry.hash)[-8:]) for entry in reversed(chain.best[-6:])
+    )
     yield PanelTable("Latest blocks", ("height", "hash ends in"), blocks)
     peers = (
-        (Peer(one.address), "outbound" if one.is_outbound else "inbound")
-        for one in node.peers.ready.values()
+        (Peer(peer.address), "outbound" if peer.is_outbound else "inbound")
+        for peer in node.peers.ready.values()
     )
     yield PanelTable("Peers", ("peer", "direction"), peers)
 

@@ -63,7 +63,7 @@ class Download:
             entry = extend(entry, header, self.config)
         if entry.work >= self.chain.tip.work or is_full:
             peer.last = entry
-            self.want(peer, [one.hash for one in headers], has_more=is_full)
+            self.want(peer, [header.hash for header in headers], has_more=is_full)
 
     def want(self, peer: Peer, hashes: list[bytes], *, has_more: bool) -> None:
         if len(peer.wanted) >= m.MAX_HEADERS:

@@ -37,14 +37,16 @@ class Joiner:
 
     def join(self, contacts: Sequence[Address]) -> Operation[None]:
         known = dict.fromkeys([*self.node.contacts, *contacts])
-        self.node.contacts = [one for one in known if one != self.ctx.me.address]
+        self.node.contacts = [
+            address for address in known if address != self.ctx.me.address
+        ]
         joined = self._joined = self._joined or Operation("bootstrap")
         self.dial()
         self._finish_if_done()
         return joined
 
     def dial(self) -> None:
-        linked = {one.address for one in self.peers.ready.values()}
+        linked = {peer.address for peer in self.peers.ready.values()}
         for address in self.node.contacts:
             if address not in linked and address not in self.dialing:
                 self.dialing.add(address)
@@ -97,7 +99,7 @@ class Joiner:
         joined = self._joined
         contacts = self.node.contacts
         ready = self.peers.ready
-        is_syncing = any(one.address in contacts for one in self.syncing)
+        is_syncing = any(peer.address in contacts for peer in self.syncing)
         if not joined or self.dialing or is_syncing:
             return
         if ready or not contacts:

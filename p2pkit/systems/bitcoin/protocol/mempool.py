@@ -53,7 +53,7 @@ class Mempool:
         require(not tx.is_coinbase, "coinbase")
         require(tx.weight <= MAX_TX_WEIGHT, "tx-size")
         require(is_final(tx, height, chain.tip.median_time), "non-final")
-        outpoints = [one.spends for one in tx.inputs]
+        outpoints = [tx_input.spends for tx_input in tx.inputs]
         coins = [coin for outpoint in outpoints if (coin := self.coin(outpoint))]
         require(len(coins) == len(outpoints), "missing-inputs")
         fee = chain.coins.fee(tx, coins, height)
@@ -76,10 +76,10 @@ class Mempool:
         """Return the coins spendable by `lock`; 0 confirmations adds the mempool."""
         coins = self.chain.coins
         height = self.chain.tip.height + 1
-        made, spent = ({}, {}) if confirmations else (self.created, self.spenders)
+        created, spent = ({}, {}) if confirmations else (self.created, self.spenders)
         return {
             outpoint: coin.output.value
-            for outpoint, coin in (coins.unspent | made).items()
+            for outpoint, coin in (coins.unspent | created).items()
             if coin.output.lock == lock and outpoint not in spent
             if coins.is_mature(coin, height) and height - coin.height >= confirmations
         }
@@ -95,12 +95,12 @@ class Mempool:
             for tx in (tx for block in joined for tx in block.transactions):
                 if tx.txid in self.entries:
                     self._remove(tx.txid)
-                for one in tx.inputs:
-                    self._evict(self.spenders.get(one.spends))
+                for tx_input in tx.inputs:
+                    self._evict(self.spenders.get(tx_input.spends))
 
     def children(self, tx: Transaction) -> list[bytes]:
-        found = (self.spenders.get((tx.txid, i)) for i in range(len(tx.outputs)))
-        return [txid for txid in found if txid]
+        spenders = (self.spenders.get((tx.txid, i)) for i in range(len(tx.outputs)))
+        return [txid for txid in spenders if txid]
 
     def _evict(self, txid: bytes | None) -> None:
         """Remove a transaction and all that depend on it."""
@@ -112,10 +112,12 @@ class Mempool:
     def _remove(self, txid: bytes) -> Transaction:
         tx = self.entries.pop(txid).tx
         self.weight -= tx.weight
-        for one in tx.inputs:
-            del self.spenders[one.spends]
+        for tx_input in tx.inputs:
+            del self.spenders[tx_input.spends]
         for index in range(len(tx.outputs)):
             del self.created[txid, index]
         if len(self.cheapest) > 2 * len(self.entries):
-            self.cheapest = sorted((x.rate, x.tx.txid) for x in self.entries.values())
+            self.cheapest = sorted(
+                (entry.rate, entry.tx.txid) for entry in self.entries.values()
+            )
         return tx

@@ -43,15 +43,15 @@ def select(mempool: Mempool, room: int) -> Iterator[MempoolEntry]:
     """Yield transactions by fee rate up to weight `room`, parents before children."""
     left = dict(mempool.entries)
     age = {txid: place for place, txid in enumerate(left)}
-    offers = sorted((-one.rate, age[txid], txid) for txid, one in left.items())
+    offers = sorted((-entry.rate, age[txid], txid) for txid, entry in left.items())
     while offers:
-        one = left.get(heappop(offers)[-1])
-        if one is None or one.tx.weight > room:
+        entry = left.get(heappop(offers)[-1])
+        if entry is None or entry.tx.weight > room:
             continue
-        if not any(each.spends[0] in left for each in one.tx.inputs):
-            room -= one.tx.weight
-            yield left.pop(one.tx.txid)
-            for child in mempool.children(one.tx):
+        if not any(tx_input.spends[0] in left for tx_input in entry.tx.inputs):
+            room -= entry.tx.weight
+            yield left.pop(entry.tx.txid)
+            for child in mempool.children(entry.tx):
                 heappush(offers, (-left[child].rate, age[child], child))
 
 
@@ -60,8 +60,8 @@ def next_block(mempool: Mempool, lock: bytes, now: float, tag: bytes) -> Block:
     tip = mempool.chain.tip
     config = mempool.chain.config
     chosen = list(select(mempool, 4 * (config.max_block_bytes - RESERVED_BYTES)))
-    payments = [one.tx for one in chosen]
-    fees = sum(one.fee for one in chosen)
+    payments = [entry.tx for entry in chosen]
+    fees = sum(entry.fee for entry in chosen)
     source = Input(NULL_OUTPOINT, height_push(tip.height + 1) + var_bytes(tag))
     outputs = [Output(subsidy(tip.height + 1, config.halving_blocks) + fees, lock)]
     if any(tx.has_witness for tx in payments):
@@ -107,25 +107,25 @@ class Miner:
         if type(count) is not int or not 1 <= count <= MAX_BATCH:
             reason = f"cannot mine {brief(count)} blocks: ask for 1 to {MAX_BATCH:,}"
             raise LocalProtocolError(reason)
-        if not (found := self._mine_blocks(count)):
+        if not (blocks := self._mine_blocks(count)):
             reason = "the chain's time is two hours ahead of the clock: mine later"
             operation.fail(LocalProtocolError(reason))
-        elif len(found) < count:
-            self.ctx.after(0, lambda: self.mine(count - len(found), operation))
+        elif len(blocks) < count:
+            self.ctx.after(0, lambda: self.mine(count - len(blocks), operation))
         else:
             self.node.delivery.begin(self.chain.tip.hash, operation, self.node.tip())
-        self.node.relay.announce(found)
+        self.node.relay.announce(blocks)
 
     def _mine_blocks(self, most: int) -> list[Block]:
         node = self.node
         chain = self.chain
-        found = list[Block]()
+        blocks = list[Block]()
         now = self.ctx.epoch_s + self.ctx.now()
         enough = chain.tip.work + SLICE_HASHES
-        while len(found) < most and chain.tip.work < enough:
+        while len(blocks) < most and chain.tip.work < enough:
             if chain.tip.median_time + 1 > now + MAX_AHEAD_S:
                 break
             tag = uint(self.ctx.rng.getrandbits(64) ^ node.peers.nonce, 8)
             block = next_block(node.mempool, node.wallet.lock, now, tag)
-            found += node.relay.accept(block)
-        return found
+            blocks += node.relay.accept(block)
+        return blocks

@@ -112,10 +112,10 @@ class Peers:
     def _close_duplicate(self, peer: Peer) -> None:
         """Of two mutual connections, keep the one opened by the lower nonce."""
         twin = (peer.address, peer.said.nonce, not peer.is_outbound)
-        for one in list(self.ready.values()):
-            if (one.address, one.said.nonce, one.is_outbound) == twin:
+        for other in list(self.ready.values()):
+            if (other.address, other.said.nonce, other.is_outbound) == twin:
                 is_kept = peer.is_outbound == (self.nonce < peer.said.nonce)
-                self.close(one if is_kept else peer)
+                self.close(other if is_kept else peer)
 
     def _on_handshake_timeout(self, peer: Peer) -> None:
         if self.handshaking.get(peer.stream) is peer:

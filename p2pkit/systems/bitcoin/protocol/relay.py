@@ -78,7 +78,9 @@ class Relay:
                 self.ctx.send(stream, headers)
             else:
                 hashes = [block.header.hash for block in blocks] if are_few else [tip]
-                self.ctx.send(stream, m.Inv(tuple((m.BLOCK, one) for one in hashes)))
+                self.ctx.send(
+                    stream, m.Inv(tuple((m.BLOCK, block_hash) for block_hash in hashes))
+                )
 
     def on_inv(self, peer: Peer, message: m.Inv) -> None:
         blocks = list[bytes]()
@@ -141,7 +143,7 @@ class Relay:
     def _adopt_orphans(self) -> None:
         def has_parents(txid: bytes) -> bool:
             _, tx = self.orphans[txid]
-            return all(self.mempool.coin(one.spends) for one in tx.inputs)
+            return all(self.mempool.coin(tx_input.spends) for tx_input in tx.inputs)
 
         while txid := next(filter(has_parents, self.orphans), None):
             peer, tx = self.orphans.pop(txid)

@@ -48,7 +48,7 @@ def python_digest(data: bytes) -> bytes:
         ends = []
         for first, functions, constants in LINES:
             (a, b, c, d, e) = state
-            order = [one % 16 for one in first]
+            order = [position % 16 for position in first]
             rounds = zip(SHIFTS, functions, constants, strict=True)
             for shifts, which, constant in rounds:
                 for word in order:

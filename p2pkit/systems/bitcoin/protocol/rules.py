@@ -47,11 +47,13 @@ def height_push(height: int) -> bytes:
 
 def is_final(tx: Transaction, height: int, time: int) -> bool:
     has_come = tx.locktime < (height if tx.locktime < LOCKTIME_THRESHOLD else time)
-    return has_come or all(one.sequence == SEQUENCE_FINAL for one in tx.inputs)
+    return has_come or all(
+        tx_input.sequence == SEQUENCE_FINAL for tx_input in tx.inputs
+    )
 
 
 def check_transaction(tx: Transaction) -> None:
-    spent = {one.spends for one in tx.inputs}
+    spent = {tx_input.spends for tx_input in tx.inputs}
     require(tx.inputs, "bad-txns-vin-empty")
     require(tx.outputs, "bad-txns-vout-empty")
     require(tx.weight <= MAX_WEIGHT, "bad-txns-oversize")

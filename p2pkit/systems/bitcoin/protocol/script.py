@@ -89,11 +89,11 @@ def _pushed_values(unlock: bytes) -> list[bytes]:
 
 def legacy_sighash(tx: Transaction, index: int, spent: Output, kind: int) -> bytes:
     """Return the legacy signature hash, with the locking script as the scriptSig."""
-    inputs = [one._replace(unlock=b"", witness=()) for one in tx.inputs]
+    inputs = [tx_input._replace(unlock=b"", witness=()) for tx_input in tx.inputs]
     own = inputs[index]._replace(unlock=spent.lock)
     outputs = tx.outputs
     if kind & 31 in (NONE, SINGLE):
-        inputs = [one._replace(sequence=0) for one in inputs]
+        inputs = [tx_input._replace(sequence=0) for tx_input in inputs]
         outputs = ()
     if kind & 31 == SINGLE:
         if index >= len(tx.outputs):
@@ -110,11 +110,13 @@ def bip143_sighash(tx: Transaction, index: int, spent: Output, kind: int) -> byt
     inputs = () if kind & ANYONE_CAN_PAY else tx.inputs
     fewer = {NONE: (), SINGLE: tx.outputs[index : index + 1]}
     lists = (
-        [one.outpoint for one in inputs],
-        [uint(one.sequence) for one in inputs if kind & 31 not in fewer],
-        [one.pack() for one in fewer.get(kind & 31, tx.outputs)],
+        [tx_input.outpoint for tx_input in inputs],
+        [uint(tx_input.sequence) for tx_input in inputs if kind & 31 not in fewer],
+        [output.pack() for output in fewer.get(kind & 31, tx.outputs)],
     )
-    points, sequences, outputs = (sha256d(b"".join(x)) if x else NO_HASH for x in lists)
+    points, sequences, outputs = (
+        sha256d(b"".join(parts)) if parts else NO_HASH for parts in lists
+    )
     coin = var_bytes(spent.lock) + uint(spent.value, 8)
     this = own.outpoint + coin + uint(own.sequence)
     end = outputs + uint(tx.locktime) + uint(kind)

@@ -92,7 +92,7 @@ class Transaction(Message, frozen=True, dict=True, cache_hash=True):
 
     @property
     def has_witness(self) -> bool:
-        return any(one.witness for one in self.inputs)
+        return any(tx_input.witness for tx_input in self.inputs)
 
     def stripped(self) -> Transaction:
         """Return the transaction without witnesses, as pre-SegWit nodes see it."""
@@ -101,10 +101,12 @@ class Transaction(Message, frozen=True, dict=True, cache_hash=True):
         return replace(self, inputs=tuple(x._replace(witness=()) for x in self.inputs))
 
     def pack(self) -> bytes:
-        body = counted([one.pack() for one in self.inputs])
+        body = counted([tx_input.pack() for tx_input in self.inputs])
         body += counted([output.pack() for output in self.outputs])
         if self.has_witness:
-            stacks = (counted([*map(var_bytes, one.witness)]) for one in self.inputs)
+            stacks = (
+                counted([*map(var_bytes, tx_input.witness)]) for tx_input in self.inputs
+            )
             body = b"\0\1" + body + b"".join(stacks)
         return uint(self.version) + body + uint(self.locktime)
 
@@ -118,6 +120,8 @@ class Transaction(Message, frozen=True, dict=True, cache_hash=True):
             require(inputs, "bad-txns-vin-empty")
         outputs = data.counted(Output.read)
         if is_marked:
-            stacks = [(one, data.counted(Reader.var_bytes)) for one in inputs]
-            inputs = tuple(one._replace(witness=stack) for one, stack in stacks)
+            stacks = [(tx_input, data.counted(Reader.var_bytes)) for tx_input in inputs]
+            inputs = tuple(
+                tx_input._replace(witness=stack) for tx_input, stack in stacks
+            )
         return cls(inputs, outputs, version, data.uint())

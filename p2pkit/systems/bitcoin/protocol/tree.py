@@ -49,7 +49,10 @@ def extend(parent: Entry, header: Header, config: BitcoinConfig) -> Entry:
     require(header.bits == next_bits(parent, config), "bad-diffbits")
     require(work.is_proven(header), "high-hash")
     require(header.time > parent.median_time, "time-too-old")
-    times = [header.time, *(one.header.time for one in islice(parent.ancestors(), 10))]
+    times = [
+        header.time,
+        *(ancestor.header.time for ancestor in islice(parent.ancestors(), 10)),
+    ]
     total = parent.work + work.work_of(header.bits)
     median = sorted(times)[len(times) // 2]
     return Entry(header, header.hash, parent, parent.height + 1, total, median)

@@ -52,11 +52,17 @@ class Upload:
     def on_get_blocks(self, peer: Peer, message: m.GetBlocks) -> None:
         peer.requests += 1
         entries = self.chain.entries_after(message.locator, m.MAX_BLOCKS)
-        hashes = [x.hash for x in takewhile(lambda x: x.hash != message.stop, entries)]
+        hashes = [
+            entry.hash
+            for entry in takewhile(lambda entry: entry.hash != message.stop, entries)
+        ]
         if len(hashes) == m.MAX_BLOCKS:
             peer.batch_end = hashes[-1]
         if hashes:
-            self.ctx.send(peer.stream, m.Inv(tuple((m.BLOCK, one) for one in hashes)))
+            self.ctx.send(
+                peer.stream,
+                m.Inv(tuple((m.BLOCK, block_hash) for block_hash in hashes)),
+            )
 
     def on_get_mempool(self, peer: Peer, _: m.GetMempool) -> None:
         if txids := list(islice(self.node.mempool.entries, m.MAX_ITEMS)):
@@ -85,21 +91,21 @@ class Upload:
 
     def send(self, peer: Peer, kind: int, name: bytes) -> int:
         """Send a block or a transaction; return its weight, or 0 if we lack it."""
-        found: Block | Transaction | None = None
+        block_or_tx: Block | Transaction | None = None
         if kind & ~m.WITH_WITNESS in (m.BLOCK, m.COMPACT_BLOCK):
-            found = self.chain.blocks.get(name)
+            block_or_tx = self.chain.blocks.get(name)
         elif kind & ~m.WITH_WITNESS == m.TX and name in self.node.mempool.entries:
-            found = self.node.mempool.entries[name].tx
-        if found is None:
+            block_or_tx = self.node.mempool.entries[name].tx
+        if block_or_tx is None:
             return 0
-        if kind == m.COMPACT_BLOCK and isinstance(found, Block):
-            self.node.compact.send(peer, found)
+        if kind == m.COMPACT_BLOCK and isinstance(block_or_tx, Block):
+            self.node.compact.send(peer, block_or_tx)
         else:
-            sent = found if kind & m.WITH_WITNESS else found.stripped()
+            sent = block_or_tx if kind & m.WITH_WITNESS else block_or_tx.stripped()
             self.ctx.send(peer.stream, sent)
         if name == peer.batch_end:  # announce our tip, so that it asks for more
             peer.batch_end = b""
             self.ctx.send(peer.stream, m.Inv(((m.BLOCK, self.chain.tip.hash),)))
         if name in self.node.delivery.pending:
             self.node.delivery.on_fetched(peer, name)
-        return found.weight
+        return block_or_tx.weight

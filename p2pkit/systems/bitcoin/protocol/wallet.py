@@ -114,7 +114,9 @@ def locking_script(address: str) -> bytes:
 
 
 def _parse_digits(text: str, digits: str) -> int:
-    return reduce(lambda number, one: number * len(digits) + digits.index(one), text, 0)
+    return reduce(
+        lambda number, digit: number * len(digits) + digits.index(digit), text, 0
+    )
 
 
 def _from_base58(text: str) -> bytes | None:

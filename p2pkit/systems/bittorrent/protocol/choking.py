@@ -40,12 +40,14 @@ class Choker:
             return []
         self.rng.shuffle(waiting)
         if self.rule == "tit-for-tat" and not is_seeder:
-            waiting.sort(key=lambda one: one.received + one.last_received, reverse=True)
+            waiting.sort(
+                key=lambda peer: peer.received + peer.last_received, reverse=True
+            )
         else:  # round robin: the most recently unchoked stay, for equal turns
-            waiting.sort(key=lambda one: one.unchoked_s, reverse=True)
+            waiting.sort(key=lambda peer: peer.unchoked_s, reverse=True)
         chosen = waiting[: self.slots - 1]
         rest = waiting[self.slots - 1 :]
         if self.rounds % OPTIMISTIC_ROUNDS == 0 or self.optimistic not in rest:
-            self.optimistic = min(rest, key=lambda one: one.unchoked_s, default=None)
+            self.optimistic = min(rest, key=lambda peer: peer.unchoked_s, default=None)
         self.rounds += 1
         return chosen if self.optimistic is None else [*chosen, self.optimistic]

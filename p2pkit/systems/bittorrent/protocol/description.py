@@ -46,9 +46,9 @@ TRACKER = "tracker"
 def download(node: Actor) -> Script:
     """Download the swarm's torrent; another node seeds a sample if there is none."""
     stage = node.stage
-    links = yield [one.apply(_magnet) for one in stage.alive]
+    links = yield [peer.apply(_magnet) for peer in stage.alive]
     if not (link := next(filter(None, links), None)):
-        seeder = stage.pick(one for one in stage.alive if one.index != node.index)
+        seeder = stage.pick(peer for peer in stage.alive if peer.index != node.index)
         link = yield seeder.apply(_seed)
     began_s = stage.now()
     yield node.apply(_join, link)
@@ -92,9 +92,13 @@ def _start_swarm(stage: Stage) -> Script:
 
 def _keep_downloading(stage: Stage) -> Script:
     """Replace a finished downloader by an empty one, and wait for verified pieces."""
-    nodes = [one for one in stage.alive if one.index]
-    states = yield [one.inspect() for one in nodes]
-    done = [x for x, it in zip(nodes, states, strict=True) if it["role"] == "seeder"]
+    nodes = [peer for peer in stage.alive if peer.index]
+    states = yield [peer.inspect() for peer in nodes]
+    done = [
+        peer
+        for peer, state in zip(nodes, states, strict=True)
+        if state["role"] == "seeder"
+    ]
     note = ""
     if len(done) > len(nodes) // 3:
         node = stage.pick(done)
@@ -117,12 +121,12 @@ def _look(node: BitTorrent) -> Look:
 def _tables(node: BitTorrent) -> Iterator[PanelTable]:
     rows = (
         (
-            Peer(one.address or one.stream),
-            one.pieces.bit_count(),
-            _state(one.am_choking, one.peer_interested),
-            _state(one.peer_choking, one.am_interested),
+            Peer(peer.address or peer.stream),
+            peer.pieces.bit_count(),
+            _state(peer.am_choking, peer.peer_interested),
+            _state(peer.peer_choking, peer.am_interested),
         )
-        for one in sorted(node.peers.values(), key=lambda one: one.am_choking)
+        for peer in sorted(node.peers.values(), key=lambda peer: peer.am_choking)
     )
     columns = "peer", "pieces", "upload to it", "download from it"
     yield PanelTable("Choke state", columns, rows)
@@ -194,7 +198,7 @@ def announce(node: Actor, torrent: str = "amber", as_seeder: bool = False) -> Sc
 
 
 def _announce(stage: Stage) -> Script:
-    peers = [one for one in stage.alive if one.index] or [stage.pick([])]
+    peers = [peer for peer in stage.alive if peer.index] or [stage.pick([])]
     node = peers[stage.number % len(peers)]
     return announce(node, SAMPLE_WORDS[node.index % 3], node.index % 4 == 0)
 
@@ -212,10 +216,18 @@ def _tracker_look(node: Tracker) -> Look:
 
 
 def _draw_swarms(overview: Overview) -> dict[str, Look]:
-    known = {k: x for k, x in {**overview.dead, **overview.looks}.items() if x.data}
-    listed = {peer: x for one in known.values() for peer, x in one.data[1].items()}
-    looks = {name: listed.get(one.data[0], one) for name, one in known.items()}
-    swarms = sorted({one.group for one in looks.values() if one.color != TRACKER})
+    known = {
+        name: look
+        for name, look in {**overview.dead, **overview.looks}.items()
+        if look.data
+    }
+    listed = {
+        peer: peer_look
+        for look in known.values()
+        for peer, peer_look in look.data[1].items()
+    }
+    looks = {name: listed.get(look.data[0], look) for name, look in known.items()}
+    swarms = sorted({look.group for look in looks.values() if look.color != TRACKER})
 
     def line_of(look: Look) -> Line:
         if look.color == TRACKER:

@@ -83,10 +83,10 @@ class Downloader:
         """Prioritize pieces after these playback offsets; retry overdue blocks."""
         size = self.content.metainfo.piece_length
         missing = self.content.missing
-        heads = [at // size for at in places]
+        heads = [offset // size for offset in places]
         ahead = range(max(READ_AHEAD_PIECES, READ_AHEAD_BYTES // size))
         near = (head + step for head in heads for step in ahead)
-        self.picker.urgent = [one for one in near if missing >> one & 1]
+        self.picker.urgent = [index for index in near if missing >> index & 1]
         late_s = self.ctx.now() - 3 * self.config.queue_s
         for peer in self.neighbors.values():
             for request, asked_s in peer.outstanding.items():

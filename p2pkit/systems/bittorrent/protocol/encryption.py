@@ -96,8 +96,8 @@ class PeerStream:
         self._inbox += buffer
         buffer.clear()
         if self._steps is not None:
-            for found in self._steps:
-                return found
+            for messages in self._steps:
+                return messages
             self._steps = None
         self._decrypted += self._decrypt(bytes(self._inbox))
         self._inbox.clear()
@@ -111,7 +111,9 @@ class PeerStream:
         padding = secret.chance[20:]
         self._private_key = int.from_bytes(number, "big") | 1
         names = secret.names
-        self._infohashes = [names[at : at + 20] for at in range(0, len(names), 20)]
+        self._infohashes = [
+            names[start : start + 20] for start in range(0, len(names), 20)
+        ]
         return pow(2, self._private_key, PRIME).to_bytes(KEY_BYTES, "big") + padding
 
     def _hash(self, word: bytes, name: bytes = b"") -> bytes:
@@ -123,7 +125,7 @@ class PeerStream:
     def _torrent_tag(self, name: bytes) -> bytes:
         """Return a hash that identifies a torrent without revealing it to others."""
         pairs = zip(sha1(b"req2" + name).digest(), self._hash(b"req3"), strict=True)
-        return bytes(one ^ other for one, other in pairs)
+        return bytes(left ^ right for left, right in pairs)
 
     def _build_proof(self) -> bytes:
         """Return the handshake step that proves we know the shared key and infohash."""
@@ -176,17 +178,17 @@ class PeerStream:
     def _take(self, size: int) -> Generator[list[bytes], None, bytes]:
         while len(self._inbox) < size:
             yield []
-        found = bytes(self._inbox[:size])
+        data = bytes(self._inbox[:size])
         del self._inbox[:size]
-        return found
+        return data
 
     def _skip_past(self, mark: bytes) -> Steps:
         """Consume input through `mark`, which follows variable-length padding."""
-        while (at := self._inbox.find(mark)) < 0:
+        while (position := self._inbox.find(mark)) < 0:
             if len(self._inbox) > MAX_PADDING + len(mark):
                 raise RemoteProtocolError("encryption key mismatch")
             yield []
-        del self._inbox[: at + len(mark)]
+        del self._inbox[: position + len(mark)]
 
 
 def rc4(key: bytes) -> Callable[[bytes], bytes]:

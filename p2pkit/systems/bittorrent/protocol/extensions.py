@@ -81,13 +81,13 @@ def peers_message(number: int, peers: Iterable[Address]) -> Extended:
 def read_peers(payload: bytes) -> list[Address]:
     """Return the peers listed in a peer exchange message."""
     fields = _decode_dict(payload)
-    found = list[Address]()
+    peers = list[Address]()
     for name, size in (b"added", IPV4_BYTES), (b"added6", IPV6_BYTES):
         added = fields.get(name, b"")
         if not isinstance(added, bytes) or len(added) % size:
             raise RemoteProtocolError("malformed peers")
-        found += unpack_peers(added, size)
-    return found[:MAX_PEERS_PER_MESSAGE]
+        peers += unpack_peers(added, size)
+    return peers[:MAX_PEERS_PER_MESSAGE]
 
 
 # Size in bytes of a compact IPv4 and IPv6 peer, including the two-byte port.
@@ -104,15 +104,15 @@ def unpack_peers(peers: bytes, size: int = IPV4_BYTES) -> list[Address]:
     [('127.0.0.1', 6881)]
     """
     starts = range(0, len(peers) - size + 1, size)
-    return [_unpack_peer(peers[at : at + size]) for at in starts]
+    return [_unpack_peer(peers[start : start + size]) for start in starts]
 
 
 def pack_peers(peers: Iterable[Address]) -> tuple[bytes, bytes]:
     """Encode peers as two compact lists, one for IPv4 and one for IPv6."""
-    found = {IPV4_BYTES: b"", IPV6_BYTES: b""}
-    for one in map(_pack_peer, peers):
-        found[len(one)] += one
-    return found[IPV4_BYTES], found[IPV6_BYTES]
+    by_size = {IPV4_BYTES: b"", IPV6_BYTES: b""}
+    for packed in map(_pack_peer, peers):
+        by_size[len(packed)] += packed
+    return by_size[IPV4_BYTES], by_size[IPV6_BYTES]
 
 
 @lru_cache(1 << 12)  # the same few addresses are encoded again and again

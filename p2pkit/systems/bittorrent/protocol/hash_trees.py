@@ -47,12 +47,12 @@ def levels(hashes: Sequence[bytes], height: int, below: int = 0) -> list[list[by
     for _ in range(below):
         blank = sha256(blank + blank).digest()
     row = [*hashes, *[blank] * ((1 << height) - len(hashes))]
-    found = [row]
+    rows = [row]
     while len(row) > 1:
         pairs = zip(row[::2], row[1::2], strict=True)
         row = [sha256(left + right).digest() for left, right in pairs]
-        found.append(row)
-    return found
+        rows.append(row)
+    return rows
 
 
 def tree_height(count: int) -> int:
@@ -62,7 +62,10 @@ def tree_height(count: int) -> int:
 
 def split(hashes: bytes) -> list[bytes]:
     """Split concatenated hashes into a list."""
-    return [hashes[at : at + HASH_BYTES] for at in range(0, len(hashes), HASH_BYTES)]
+    return [
+        hashes[start : start + HASH_BYTES]
+        for start in range(0, len(hashes), HASH_BYTES)
+    ]
 
 
 def leaves(read: Read, at: int, size: int) -> list[bytes]:
@@ -115,14 +118,14 @@ class Tree(Struct, frozen=True):
 
     def piece_size(self, index: int) -> int:
         """Return how many bytes of the file are in a piece of the torrent."""
-        at = (index - self.first) * self.piece_length
-        return min(self.piece_length, self.length - at)
+        offset = (index - self.first) * self.piece_length
+        return min(self.piece_length, self.length - offset)
 
     def verify_piece(self, read: Read, index: int) -> bool:
         """Return whether the content of a piece matches its hash."""
-        at = index * self.piece_length
+        offset = index * self.piece_length
         size = self.piece_size(index)
-        top = levels(leaves(read, at, size), self.height)[-1][0]
+        top = levels(leaves(read, offset, size), self.height)[-1][0]
         return self.layer.startswith(top, (index - self.first) * HASH_BYTES)
 
     def hashes_for(self, asked: HashRequest, read: Read, pieces: int) -> bytes:
@@ -149,14 +152,14 @@ class Tree(Struct, frozen=True):
         begin, end = asked.index - start, asked.index - start + asked.length
         if not 0 <= begin < end <= len(row) or asked.length > MAX_HASHES:
             return b""
-        found = row[begin:end]
+        hashes = row[begin:end]
         # The lowest levels above can be computed from the requested hashes alone.
         lowest = tree_height(asked.length)
         above = min(asked.proofs + 1, len(rows) - 1)
         for level in range(lowest, above):
             start, row = rows[level]
-            found.append(row[(asked.index >> level ^ 1) - start])
-        return b"".join(found)
+            hashes.append(row[(asked.index >> level ^ 1) - start])
+        return b"".join(hashes)
 
 
 def build_tree(read: Read, at: int, length: int, piece_length: int) -> Tree:
@@ -200,7 +203,11 @@ class LayerFetcher:
     def request_next(self) -> None:
         """Request the next hashes, choosing a new source if there is none."""
         if self._source is None:
-            fit = (x for at, x in self.neighbors.items() if at not in self._failed)
+            fit = (
+                peer
+                for stream, peer in self.neighbors.items()
+                if stream not in self._failed
+            )
             self._source = next(fit, None)
             self._received = []
         if self._source is not None and self._missing:

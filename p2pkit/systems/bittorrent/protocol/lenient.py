@@ -32,13 +32,13 @@ def decode(data: bytes) -> Any:
 
 def spans(data: bytes) -> dict[bytes, bytes]:
     """Return the original bytes of each value in a dictionary."""
-    found: dict[bytes, bytes] = {}
-    at = data.index(b"d") + 1
-    while data[at : at + 1] != b"e":
-        key, start = value_at(data, at)
-        _, at = value_at(data, start)
-        found.setdefault(key, data[start:at])
-    return found
+    raw_values: dict[bytes, bytes] = {}
+    offset = data.index(b"d") + 1
+    while data[offset : offset + 1] != b"e":
+        key, start = value_at(data, offset)
+        _, offset = value_at(data, start)
+        raw_values.setdefault(key, data[start:offset])
+    return raw_values
 
 
 def value_at(data: bytes, at: int, depth: int = 0) -> tuple[Any, int]:
@@ -53,10 +53,10 @@ def value_at(data: bytes, at: int, depth: int = 0) -> tuple[Any, int]:
         if kind == b"l":
             return items, at + 1
         if len(items) % 2 == 0 and all(type(key) is bytes for key in items[::2]):
-            found: dict[bytes, Any] = {}
+            dictionary: dict[bytes, Any] = {}
             for key, value in zip(items[::2], items[1::2], strict=True):
-                found.setdefault(key, value)
-            return found, at + 1
+                dictionary.setdefault(key, value)
+            return dictionary, at + 1
     elif number := INTEGER.match(data, at):
         return int(number[1]), number.end()
     elif (length := LENGTH.match(data, at)) and (

@@ -330,7 +330,7 @@ class PeerFraming(Framing):
 
     def split(self, buffer: bytearray) -> list[bytes]:
         """Take the complete messages off the front of `buffer`."""
-        found = []
+        frames = []
         start = 0
         with memoryview(buffer) as view:
             while len(view) - start >= 4:
@@ -344,7 +344,7 @@ class PeerFraming(Framing):
                     raise FrameTooLarge(reason)
                 if begin + length > len(view):
                     break
-                found.append(bytes(view[begin : begin + length]))
+                frames.append(bytes(view[begin : begin + length]))
                 start = begin + length
         del buffer[:start]
-        return found
+        return frames

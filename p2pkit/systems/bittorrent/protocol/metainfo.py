@@ -61,10 +61,14 @@ class Metainfo(Struct, frozen=True):
         if not is_canonical:  # the infohash is that of the original bytes
             info = lenient.spans(torrent).get(b"info", info)
         layers = untrusted.layers(whole)
-        found = cls.of(info, layers)  # peers supply the layers that are left out
-        untrusted.require_layers(not any(x.root in layers for x in found.unknown))
+        metainfo = cls.of(info, layers)  # peers supply the layers that are left out
+        untrusted.require_layers(
+            not any(tree.root in layers for tree in metainfo.unknown)
+        )
         seeds = untrusted.web_seeds(whole)
-        return replace(found, announce=announce, others=tuple(others), web_seeds=seeds)
+        return replace(
+            metainfo, announce=announce, others=tuple(others), web_seeds=seeds
+        )
 
     @classmethod
     def of(cls, info: bytes, layers: Mapping[bytes, bytes] = NO_LAYERS) -> Metainfo:
@@ -75,12 +79,12 @@ class Metainfo(Struct, frozen=True):
         meta = untrusted.info(info)
         listing = untrusted.PathSanitizer()
         size = meta[b"piece length"]
-        given = untrusted.prefer_utf8(meta, b"name")
-        name = listing.name(given, sha1(info).hexdigest())
+        raw_name = untrusted.prefer_utf8(meta, b"name")
+        name = listing.name(raw_name, sha1(info).hexdigest())
         is_v2 = untrusted.is_v2_only(meta)
         rooted = list((listing if is_v2 else untrusted.PathSanitizer()).file_tree(meta))
         # Version 2 lists a single file under the torrent's own name.
-        if [one.path for one in rooted] == [(name,)] and b"files" not in meta:
+        if [file.path for file in rooted] == [(name,)] and b"files" not in meta:
             rooted = [replace(rooted[0], path=())]
         if is_v2:
             files = tuple(pad_to_pieces(rooted, size))
@@ -93,8 +97,10 @@ class Metainfo(Struct, frozen=True):
         if hashes and not all(tree.layer for tree in trees):
             trees = ()  # the version 1 hashes are enough
         second = sha256(info).digest() if rooted else b""
-        found = cls(info, name, size, hashes, files, length, sha256=second, trees=trees)
-        return replace(found, notes=tuple(listing.notes))
+        metainfo = cls(
+            info, name, size, hashes, files, length, sha256=second, trees=trees
+        )
+        return replace(metainfo, notes=tuple(listing.notes))
 
     @property
     def infohash(self) -> bytes:
@@ -144,10 +150,12 @@ class Metainfo(Struct, frozen=True):
         if self.web_seeds:
             whole[b"url-list"] = [seed.encode() for seed in self.web_seeds]
         if self.trees:
-            layers = {x.root: x.layer for x in self.trees if x.count > 1}
+            layers = {tree.root: tree.layer for tree in self.trees if tree.count > 1}
             whole[b"piece layers"] = layers
         # The info dictionary keeps its original bytes, because they are hashed.
-        parts = {key: bencode(one) for key, one in whole.items()} | {b"info": self.info}
+        parts = {key: bencode(value) for key, value in whole.items()} | {
+            b"info": self.info
+        }
         return b"d%se" % b"".join(bencode(key) + parts[key] for key in sorted(parts))
 
     def link(self, peers: Sequence[Address] = ()) -> Magnet:
@@ -167,23 +175,26 @@ def _first_piece(tree: Tree) -> int:
 def _with_roots(files: list[File], rooted: list[File]) -> tuple[File, ...]:
     """Add the version 2 roots to `files`, if both versions list the same files."""
     roots = iter(rooted)
-    found = [x if x.is_padding else replace(x, root=next(roots, x).root) for x in files]
+    merged = [
+        file if file.is_padding else replace(file, root=next(roots, file).root)
+        for file in files
+    ]
     plain = [(file.path, file.length) for file in files if not file.is_padding]
-    is_same = plain == [(one.path, one.length) for one in rooted]
-    return tuple(found if is_same else files)
+    is_same = plain == [(file.path, file.length) for file in rooted]
+    return tuple(merged if is_same else files)
 
 
 def _trees(
     files: Iterable[File], piece_length: int, layers: Mapping[bytes, bytes]
 ) -> Iterator[Tree]:
-    at = 0
+    offset = 0
     for file in files:
         if file.root:
-            tree = Tree(file.root, file.length, at // piece_length, piece_length)
-            is_fit = at % piece_length == 0
+            tree = Tree(file.root, file.length, offset // piece_length, piece_length)
+            is_fit = offset % piece_length == 0
             known = tree.with_layer(layers.get(file.root, b"")) if is_fit else None
             yield known or tree
-        at += file.length
+        offset += file.length
 
 
 def pad_to_pieces(files: Sequence[File], piece_length: int) -> Iterator[File]:
@@ -217,19 +228,19 @@ def describe(
             info |= _file_entry(files[0])
         else:
             info[b"files"] = [
-                _file_entry(one) | {b"path": path}
-                for one, path in zip(files, paths, strict=True)
+                _file_entry(file) | {b"path": path}
+                for file, path in zip(files, paths, strict=True)
             ]
     if layers:
         info[b"meta version"] = 2
         info[b"file tree"] = {}
-        for one, path in zip(files, paths, strict=True):
-            if not one.is_padding:
+        for file, path in zip(files, paths, strict=True):
+            if not file.is_padding:
                 folder = info[b"file tree"]
                 for part in path or [title]:
                     folder = folder.setdefault(part, {})
-                root = {b"pieces root": one.root} if one.length else {}
-                folder[b""] = _file_entry(one) | root
+                root = {b"pieces root": file.root} if file.length else {}
+                folder[b""] = _file_entry(file) | root
     return Metainfo.of(bencode(info), layers)
 
 
@@ -298,15 +309,15 @@ class Magnet(Struct, frozen=True):
         for key, value in parse_qsl(query):  # a key may be numbered, as in xt.1
             key = key.lower().rstrip("0123456789").rstrip(".")
             params.setdefault(key, {})[value.strip()] = None
-        topics = [one.partition("#")[0] for one in params.get("xt", ())]
+        topics = [topic.partition("#")[0] for topic in params.get("xt", ())]
         infohash, second = untrusted.infohashes(topics)
         notes = ["the link selects files (so=), but all are fetched"] * ("so" in params)
         peers = []
-        for one in params.get("x.pe", ()):
+        for address in params.get("x.pe", ()):
             try:
-                peers.append(parse_address(one))
+                peers.append(parse_address(address))
             except LocalProtocolError:
-                notes.append(f"the peer {one[:60]!r} is skipped: it is not IP:PORT")
+                notes.append(f"the peer {address[:60]!r} is skipped: it is not IP:PORT")
         name = next(iter(params.get("dn", ())), "")
         trackers = tuple(params.get("tr", ()))
         seeds = tuple(params.get("ws", ()))

@@ -115,8 +115,8 @@ class BitTorrent(core.Protocol):
 
     def share(self, name: str, data: bytes) -> str:
         """Seed a file that is in memory; return its magnet link."""
-        made = describe_bytes(name, data, version=self.config.version)
-        metainfo = replace(made, announce=self.config.announce)
+        described = describe_bytes(name, data, version=self.config.version)
+        metainfo = replace(described, announce=self.config.announce)
         self.take_part(metainfo, MemoryStore(data), (1 << metainfo.count) - 1)
         return metainfo.magnet([self.ctx.me.address])
 
@@ -175,7 +175,7 @@ class BitTorrent(core.Protocol):
 
     def seek(self, *places: int) -> None:
         """Prioritize data after these playback offsets; no offsets turns that off."""
-        if self.exchange is None or any(at < 0 for at in places):
+        if self.exchange is None or any(offset < 0 for offset in places):
             reason = "seek takes bytes from 0 up, of a torrent that is being fetched"
             raise LocalProtocolError(reason)
         self.exchange.downloader.seek(places)
@@ -238,7 +238,7 @@ class BitTorrent(core.Protocol):
             available |= peer.pieces
         if not lacking & available:
             return f"a peer that has one of the {lacking.bit_count()} missing pieces"
-        if all(one.peer_choking for one in self.peers.values() if one.am_interested):
+        if all(peer.peer_choking for peer in self.peers.values() if peer.am_interested):
             return "a peer with a free slot: those that have more are busy"
         return ""
 
@@ -407,7 +407,7 @@ class BitTorrent(core.Protocol):
             part.forget(peer)
 
     def _parts(self) -> list[Metadata | LayerFetcher | Exchange]:
-        return [one for one in (self.metadata, self.hashes, self.exchange) if one]
+        return [part for part in (self.metadata, self.hashes, self.exchange) if part]
 
     # --- Extension messages.
 
@@ -433,12 +433,16 @@ class BitTorrent(core.Protocol):
 
     def _send_pex(self, peer: Neighbor) -> None:
         """Send a peer the addresses of neighbors that it has not been sent yet."""
-        others = (x.address for x in self.peers.values() if x is not peer and x.address)
-        news = [one for one in others if one not in peer.pex_sent]
+        others = (
+            other.address
+            for other in self.peers.values()
+            if other is not peer and other.address
+        )
+        news = [address for address in others if address not in peer.pex_sent]
         if news and "ut_pex" in peer.extension_ids and not self.is_private:
             del news[extensions.MAX_PEERS_PER_MESSAGE :]
-            for one in news:
-                peer.pex_sent.put(one, None)
+            for address in news:
+                peer.pex_sent.put(address, None)
             number = peer.extension_ids["ut_pex"]
             self.ctx.send(peer.stream, extensions.peers_message(number, news))
 
@@ -555,7 +559,7 @@ class BitTorrent(core.Protocol):
             "pieces": content.pieces.bit_count(),
             "count": content.metainfo.count,
             "leechers": len(others),
-            "interesting": sum(one.am_interested for one in others),
+            "interesting": sum(peer.am_interested for peer in others),
             "waits_for": self.waits_for(),
         }
 

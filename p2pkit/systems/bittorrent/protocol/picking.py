@@ -89,8 +89,10 @@ class Picker:
         while request is None and peer.suggested and self.choose == "rarest-first":
             if peer.pieces & self.unstarted & 1 << (index := peer.suggested.pop(0)):
                 request = self._begin(index, peer)
-        if request is None and (found := piece_indices(peer.pieces & self.unstarted)):
-            index = STRATEGIES[self.choose](found, self.copies, self.rng)
+        if request is None and (
+            candidates := piece_indices(peer.pieces & self.unstarted)
+        ):
+            index = STRATEGIES[self.choose](candidates, self.copies, self.rng)
             request = self._begin(index, peer)
         request = request or self._partial_block(peer, None)
         return request or (None if peer.outstanding else self._endgame(peer))
@@ -140,7 +142,7 @@ class Picker:
         """
         if self.unstarted or any(piece.unrequested for piece in self.partial.values()):
             return None
-        unfinished = (index for index, one in self.partial.items() if one.missing)
+        unfinished = (index for index, piece in self.partial.items() if piece.missing)
         if not (late := [index for index in unfinished if self._may_send(peer, index)]):
             return None
         return self.rng.choice(list(self.partial[self.rng.choice(late)].missing))

@@ -38,11 +38,11 @@ def piece_indices(pieces: int) -> list[int]:
     [0, 2, 3]
     """
     bits = f"{pieces:b}"[::-1]
-    found = list[int]()
-    at = -1
-    while (at := bits.find("1", at + 1)) >= 0:
-        found.append(at)
-    return found
+    indices = list[int]()
+    index = -1
+    while (index := bits.find("1", index + 1)) >= 0:
+        indices.append(index)
+    return indices
 
 
 def to_bits(pieces: int, count: int) -> bytes:
@@ -123,10 +123,10 @@ def is_valid_piece(metainfo: Metainfo, store: Store, index: int) -> bool:
     """
     if metainfo.trees and not metainfo.tree(index).verify_piece(store.read, index):
         return False
-    at = index * metainfo.piece_length
+    offset = index * metainfo.piece_length
     size = metainfo.piece_size(index)
     is_v2 = not metainfo.hashes
-    return is_v2 or piece_hash(store.read, at, size) == metainfo.piece_hash(index)
+    return is_v2 or piece_hash(store.read, offset, size) == metainfo.piece_hash(index)
 
 
 class Content:
@@ -159,15 +159,15 @@ class Content:
         """The bytes of files in the missing pieces; padding does not count."""
         missing = set(piece_indices(self.missing))
         size = self.metainfo.piece_length
-        found = at = 0
+        total = start = 0
         for file in self.metainfo.files:
-            end = at + file.length
+            end = start + file.length
             if not file.is_padding:
-                for index in range(at // size, -(-end // size)):
+                for index in range(start // size, -(-end // size)):
                     if index in missing:
-                        found += min(end, (index + 1) * size) - max(at, index * size)
-            at = end
-        return found
+                        total += min(end, (index + 1) * size) - max(start, index * size)
+            start = end
+        return total
 
     def read(self, request: Request) -> bytes:
         """Return a block; nothing if we lack it, or if the file was truncated."""
@@ -227,16 +227,19 @@ def metainfo_of_store(
     hashes = list[bytes]()
     if version != "v2":
         places = range(0, length, piece_length)
-        hashes = [piece_hash(read, at, min(piece_length, length - at)) for at in places]
+        hashes = [
+            piece_hash(read, start, min(piece_length, length - start))
+            for start in places
+        ]
     if version == "v1":
         return describe(name, piece_length, hashes, files)
     rooted = list(files)
     layers = dict[bytes, bytes]()
-    at = 0
-    for index, one in enumerate(files):
-        if one.length and not one.is_padding:
-            tree = build_tree(read, at, one.length, piece_length)
+    offset = 0
+    for index, file in enumerate(files):
+        if file.length and not file.is_padding:
+            tree = build_tree(read, offset, file.length, piece_length)
             layers[tree.root] = tree.layer
-            rooted[index] = replace(one, root=tree.root)
-        at += one.length
+            rooted[index] = replace(file, root=tree.root)
+        offset += file.length
     return describe(name, piece_length, hashes, rooted, layers)

@@ -125,12 +125,14 @@ class Tracker(core.Protocol):
         url = urlsplit(message.target)
         # An infohash is 20 arbitrary bytes; latin-1 maps each byte to one character.
         params = parse_qs(url.query, encoding="latin-1")
-        infohashes = [one.encode("latin-1") for one in params.get("info_hash", [])]
+        infohashes = [
+            infohash.encode("latin-1") for infohash in params.get("info_hash", [])
+        ]
         answer = Answer(404, b"ask /announce or /scrape")
         if url.path == "/announce":
             first = {name: values[0] for name, values in params.items()}
-            found = self._announce(stream[0], b"".join(infohashes[:1]), first)
-            answer = Answer(200, bencode(found))
+            reply = self._announce(stream[0], b"".join(infohashes[:1]), first)
+            answer = Answer(200, bencode(reply))
         elif url.path == "/scrape":
             names = b"complete", b"downloaded", b"incomplete"
             files: Bencodable = {
@@ -150,7 +152,7 @@ class Tracker(core.Protocol):
             return {b"failure reason": b"info_hash has 20 bytes, and port is a number"}
         want = _parse_int(params.get("numwant"), extensions.MAX_PEERS_PER_MESSAGE)
         event = params.get("event", "")
-        found = self._record_announce(infohash, (host, port), left, event, want)
+        peers = self._record_announce(infohash, (host, port), left, event, want)
         seeders, _, leechers = self._counts(infohash)
         answer: dict[bytes, Bencodable] = {
             b"interval": self.config.interval_s,
@@ -158,9 +160,11 @@ class Tracker(core.Protocol):
             b"incomplete": leechers,
         }
         if params.get("compact") == "0":
-            named: Bencodable = [{b"ip": ip.encode(), b"port": at} for ip, at in found]
+            named: Bencodable = [
+                {b"ip": ip.encode(), b"port": peer_port} for ip, peer_port in peers
+            ]
             return {**answer, b"peers": named}
-        four, six = extensions.pack_peers(found)
+        four, six = extensions.pack_peers(peers)
         return {**answer, b"peers": four, **({b"peers6": six} if six else {})}
 
     # --- Over UDP.
@@ -181,8 +185,8 @@ class Tracker(core.Protocol):
         elif isinstance(message, udp.Scrape):
             asked = message.infohashes[: 20 * udp.MAX_SCRAPED]
             places = range(0, len(asked), 20)
-            each = [self._counts(asked[at : at + 20]) for at in places]
-            self.ctx.send(sender, udp.Scraped(tid, udp.pack_counts(each)))
+            counts = [self._counts(asked[start : start + 20]) for start in places]
+            self.ctx.send(sender, udp.Scraped(tid, udp.pack_counts(counts)))
         else:
             peer = (sender[0], message.port or sender[1])
             event = message.event
@@ -193,10 +197,12 @@ class Tracker(core.Protocol):
             listed = self._record_announce(
                 message.infohash, peer, message.left, event_name, want
             )
-            found = extensions.pack_peers(listed)[is_ipv6]
+            compact_peers = extensions.pack_peers(listed)[is_ipv6]
             seeders, _, leechers = self._counts(message.infohash)
             every_s = self.config.interval_s
-            self.ctx.send(sender, udp.Announced(tid, every_s, leechers, seeders, found))
+            self.ctx.send(
+                sender, udp.Announced(tid, every_s, leechers, seeders, compact_peers)
+            )
 
     def _connection_id(self, sender: Address, minute: int) -> bytes:
         """Return a host's connection id: a keyed hash, so no state is needed.
@@ -228,13 +234,17 @@ class Tracker(core.Protocol):
             self.torrents.put(infohash, Recent(self.config.max_peers))
         peers = self.torrents[infohash]
         oldest_s = self.ctx.now() - 2 * self.config.interval_s
-        for one in [k for k, (asked_s, _) in peers.items() if asked_s < oldest_s]:
-            del peers[one]
+        for address in [
+            address for address, (asked_s, _) in peers.items() if asked_s < oldest_s
+        ]:
+            del peers[address]
         return peers
 
     def _counts(self, infohash: bytes) -> tuple[int, int, int]:
         """Return the numbers of seeders, completed downloads and leechers."""
-        left = [one for _, one in self.torrents.get(infohash, {}).values()]
+        left = [
+            left_bytes for _, left_bytes in self.torrents.get(infohash, {}).values()
+        ]
         seeders = left.count(0)
         return seeders, self.downloads.get(infohash, 0), len(left) - seeders
 

@@ -66,12 +66,12 @@ def decode_dict(data: bytes) -> dict[bytes, Any]:
     if sum(map(data.count, b"ldi:")) > MAX_VALUES:  # each value has one of these
         _refuse(f"it has more than {MAX_VALUES:,} values")
     try:
-        found = lenient.decode(data)
+        decoded = lenient.decode(data)
     except RemoteProtocolError:
-        found = None
-    if not isinstance(found, dict):
+        decoded = None
+    if not isinstance(decoded, dict):
         _refuse("it is no bencoded dictionary, or a damaged one")
-    return found
+    return decoded
 
 
 def require_size(size: int) -> None:
@@ -84,8 +84,8 @@ def _urls(named: Any, depth: int = 2) -> Iterator[str]:
     if isinstance(named, bytes) and named.strip():
         yield named.decode(errors="replace").strip()
     elif isinstance(named, list) and depth:
-        for one in named:
-            yield from _urls(one, depth - 1)
+        for element in named:
+            yield from _urls(element, depth - 1)
 
 
 def trackers(whole: dict[bytes, Any]) -> tuple[str, ...]:
@@ -151,7 +151,7 @@ def layers(whole: dict[bytes, Any]) -> dict[bytes, bytes]:
     """Return the version 2 piece layers, by the root hash of their file."""
     if not isinstance(meta := whole.get(b"piece layers"), dict):
         return {}
-    return {root: one for root, one in meta.items() if isinstance(one, bytes)}
+    return {root: layer for root, layer in meta.items() if isinstance(layer, bytes)}
 
 
 class PathSanitizer:
@@ -170,13 +170,13 @@ class PathSanitizer:
         """Return one path component, sanitized for use as a file name."""
         if not isinstance(part, bytes):
             _refuse("a file name is not a string")
-        given = part.decode(errors="replace")
-        name = given.replace("/", "").replace("\\", "").replace("\0", "")
+        original = part.decode(errors="replace")
+        name = original.replace("/", "").replace("\\", "").replace("\0", "")
         name = otherwise if name in ("", ".", "..") else name
         if len(name.encode()) > MAX_NAME_BYTES:
             name = truncate_name(name)
-        if name != given:
-            self._add_warning(f"the name {given[:60]!r} is saved as {name[:60]!r}")
+        if name != original:
+            self._add_warning(f"the name {original[:60]!r} is saved as {name[:60]!r}")
         return name
 
     def files(self, meta: dict[bytes, Any]) -> Iterator[File]:
@@ -187,16 +187,26 @@ class PathSanitizer:
         if not isinstance(listed, list) or len(listed) > MAX_FILES:
             many = f"{len(listed):,} files" if isinstance(listed, list) else "no list"
             _refuse(f"it lists {many}, and the limit is {MAX_FILES:,} files")
-        for one in listed:
-            path = prefer_utf8(one, b"path") if isinstance(one, dict) else None
+        for file_entry in listed:
+            path = (
+                prefer_utf8(file_entry, b"path")
+                if isinstance(file_entry, dict)
+                else None
+            )
             last = path[-1] if path and isinstance(path, list) else None
             is_bitcomet = isinstance(last, bytes) and last.startswith(BITCOMET_PADDING)
-            if is_bitcomet or (isinstance(one, dict) and b"p" in _attributes(one)):
-                yield File((".pad", str(_length(one))), _length(one), is_padding=True)
+            if is_bitcomet or (
+                isinstance(file_entry, dict) and b"p" in _attributes(file_entry)
+            ):
+                yield File(
+                    (".pad", str(_length(file_entry))),
+                    _length(file_entry),
+                    is_padding=True,
+                )
                 continue
             if not isinstance(path, list):
                 _refuse("one of its files has no path")
-            yield from self._file(path, one, b"")
+            yield from self._file(path, file_entry, b"")
 
     def file_tree(self, meta: dict[bytes, Any]) -> Iterator[File]:
         """Yield the files in a BitTorrent v2 file tree; none for a v1 torrent."""
@@ -213,19 +223,23 @@ class PathSanitizer:
             path.append(part)
             if not isinstance(entry, dict) or len(path) > MAX_DEPTH:
                 _refuse(f"its file tree is malformed, or deeper than {MAX_DEPTH}")
-            one = entry.get(b"")
-            if not isinstance(one, dict) or b"" in one:
+            file_entry = entry.get(b"")
+            if not isinstance(file_entry, dict) or b"" in file_entry:
                 folders.append(iter(entry.items()))
                 continue
             shown = b"/".join(path).decode(errors="replace")[:80]
             count = count + 1
             if len(entry) > 1 or count > MAX_FILES:
                 _refuse(f"{shown!r} is no file, or there are more than {MAX_FILES:,}")
-            root = one.get(b"pieces root")
-            has_content = b"l" not in _attributes(one) and _length(one) > 0
+            root = file_entry.get(b"pieces root")
+            has_content = (
+                b"l" not in _attributes(file_entry) and _length(file_entry) > 0
+            )
             if has_content and not (isinstance(root, bytes) and len(root) == 32):
                 _refuse(f"{shown!r} has no hash")
-            yield from self._file(path, one, bytes(root or b"") if has_content else b"")
+            yield from self._file(
+                path, file_entry, bytes(root or b"") if has_content else b""
+            )
 
     def _file(
         self, parts: Sequence[Any], meta: dict[bytes, Any], root: bytes
@@ -245,39 +259,39 @@ class PathSanitizer:
     def _target(self, path: tuple[str, ...], parts: Any) -> tuple[str, ...] | None:
         """Return a link's target below the torrent's folder; None if it has none.
 
-        In BEP 47 it is relative to that folder; one with ``..`` is relative to the
-        link.
+        BEP 47 defines the target as relative to that folder. A target that contains
+        ``..`` is taken as relative to the link instead.
         """
         if not isinstance(parts, list) or not 0 < len(parts) <= MAX_DEPTH:
             return None
-        found = list(path[:-1]) if b".." in parts else []
+        target = list(path[:-1]) if b".." in parts else []
         for part in parts:
-            if part == b".." and found:
-                found.pop()
+            if part == b".." and target:
+                target.pop()
             elif not isinstance(part, bytes) or part == b".." or b"/" in part:
                 return None
             elif part != b".":
-                found.append(self.name(part))
-        return tuple(found) if parts[0] else None
+                target.append(self.name(part))
+        return tuple(target) if parts[0] else None
 
     def _unique_path(self, path: list[str]) -> tuple[str, ...]:
         """Register a path; a name that is taken gets a number before its extension."""
         folder = 0
-        for at, name in enumerate(path):
-            is_file = at == len(path) - 1
+        for depth, name in enumerate(path):
+            is_file = depth == len(path) - 1
             key = (folder, name)
-            while (folder, path[at]) in self._entries and (
-                is_file or not self._entries[folder, path[at]]
+            while (folder, path[depth]) in self._entries and (
+                is_file or not self._entries[folder, path[depth]]
             ):
                 self._copies[key] = self._copies.get(key, 0) + 1
-                given = PurePosixPath(truncate_name(name))
-                path[at] = f"{given.stem}.{self._copies[key]}{given.suffix}"
-            if path[at] != name:
-                note = f"a second {name[:60]!r} is saved as {path[at][:60]!r}"
+                original = PurePosixPath(truncate_name(name))
+                path[depth] = f"{original.stem}.{self._copies[key]}{original.suffix}"
+            if path[depth] != name:
+                note = f"a second {name[:60]!r} is saved as {path[depth][:60]!r}"
                 self._add_warning(note)
                 self._copies[key] -= not is_file  # its other files go there too
             number = 0 if is_file else len(self._entries) + 1
-            folder = self._entries.setdefault((folder, path[at]), number)
+            folder = self._entries.setdefault((folder, path[depth]), number)
         if len(self._entries) > MAX_FILES + MAX_FOLDERS:
             _refuse(f"it has more than {MAX_FOLDERS:,} folders")
         return tuple(path)
@@ -319,11 +333,11 @@ def infohashes(topics: Sequence[str]) -> tuple[bytes, bytes]:
         with suppress(ValueError):  # another topic may be usable; see below
             if kind == "urn:btih":
                 is_hex = len(digits) == 40
-                found = bytes.fromhex(digits) if is_hex else b32decode(digits.upper())
-                first = first or (found if len(found) == 20 else b"")
+                digest = bytes.fromhex(digits) if is_hex else b32decode(digits.upper())
+                first = first or (digest if len(digest) == 20 else b"")
             elif kind == "urn:btmh" and digits.startswith(SHA256):
-                found = bytes.fromhex(digits.removeprefix(SHA256))
-                second = second or (found if len(found) == 32 else b"")
+                digest = bytes.fromhex(digits.removeprefix(SHA256))
+                second = second or (digest if len(digest) == 32 else b"")
     if not (first or second):
         raise LocalProtocolError(
             "the magnet link names no torrent: it needs xt=urn:btih: with 40 "

@@ -81,9 +81,9 @@ class Uploader:
 
     def on_hash_request(self, peer: Neighbor, asked: m.HashRequest) -> None:
         """Answer a v2 Merkle hash request; only unchoked peers get block hashes."""
-        found = self.content.hashes(asked, with_blocks=not peer.am_choking)
+        hashes = self.content.hashes(asked, with_blocks=not peer.am_choking)
         fields = asked.root, asked.base, asked.index, asked.length, asked.proofs
-        answer = m.Hashes(*fields, found) if found else m.HashReject(*fields)
+        answer = m.Hashes(*fields, hashes) if hashes else m.HashReject(*fields)
         self.ctx.send(peer.stream, answer)
 
     def _serve_batch(self) -> None:
@@ -136,7 +136,7 @@ class Uploader:
         """
         if not (self._unsent and peer.is_fast):
             return
-        wanted = {one.index for other in self._waiting for one in other.queued}
+        wanted = {request.index for other in self._waiting for request in other.queued}
         while self._unsent:
             index = self._unsent.pop()
             if not self.copies[index] and index not in wanted:
@@ -147,7 +147,7 @@ class Uploader:
     def _withdraw_suggestions(self, peer: Neighbor) -> None:
         """Withdraw a choked peer's unrequested suggestions, for use with others."""
         asked = {request.index for request in peer.queued}
-        for index in [one for one in peer.offered if one not in asked]:
+        for index in [index for index in peer.offered if index not in asked]:
             del peer.offered[index]
             self._unsent.append(index)
 
@@ -156,8 +156,8 @@ class Uploader:
         if self.choker.rule == "free-rider":
             return
         peers = self.neighbors.values()
-        used = sum(not one.am_choking and one.peer_interested for one in peers)
-        waiting = [one for one in peers if one.peer_interested and one.am_choking]
+        used = sum(not peer.am_choking and peer.peer_interested for peer in peers)
+        waiting = [peer for peer in peers if peer.peer_interested and peer.am_choking]
         for peer in waiting[: max(0, self.config.slots - used)]:
             self._set_choking(peer, is_choking=False)
 

@@ -74,10 +74,10 @@ class FileStore(Closing):
             return self._run[0][start : start + size]
         if self._run or self._writing:
             self.flush()
-        found: list[bytes] = []
+        parts: list[bytes] = []
         for index, start, length in self.spans(at, size):
             if self.files[index].is_padding:
-                found.append(bytes(length))
+                parts.append(bytes(length))
                 continue
             try:
                 file = self._get_file(index, is_written=False)
@@ -87,10 +87,10 @@ class FileStore(Closing):
                 data = b""
             except OSError as error:
                 raise self._io_error(index, "read", error) from error
-            found.append(data)
+            parts.append(data)
             if len(data) < length:
                 break
-        return b"".join(found)
+        return b"".join(parts)
 
     def write(self, at: int, data: bytes) -> None:
         """Write bytes at an offset."""
@@ -151,19 +151,19 @@ class FileStore(Closing):
     def finish(self) -> None:
         """Create empty files and symbolic links, and set executable bits."""
         self.flush()
-        for index, one in enumerate(self.files):
-            path = self.root.joinpath(*one.path)
+        for index, file in enumerate(self.files):
+            path = self.root.joinpath(*file.path)
             try:
-                if one.link is not None:
+                if file.link is not None:
                     self._require_inside(path.parent)
                     path.parent.mkdir(parents=True, exist_ok=True)
                     path.unlink(missing_ok=True)  # left by an interrupted run
-                    target = self.root.resolve().joinpath(*one.link)
+                    target = self.root.resolve().joinpath(*file.link)
                     path.symlink_to(os.path.relpath(target, path.parent.resolve()))
-                elif not one.is_padding and (one.is_executable or not one.length):
+                elif not file.is_padding and (file.is_executable or not file.length):
                     self._get_file(index, is_written=True)
                     mode = path.stat().st_mode
-                    if one.is_executable:
+                    if file.is_executable:
                         path.chmod(mode | (mode & 0o444) >> 2)
             except OSError as error:
                 raise self._io_error(index, "written", error) from error
@@ -284,15 +284,15 @@ def files_in(path: Path) -> tuple[list[File], list[Path]]:
     files = []
     skipped = []
     root = path.resolve()
-    for one in sorted(path.rglob("*"), key=_sort_key):
-        parts = one.relative_to(path).parts
-        target = Path(os.path.realpath(one))
-        if one.is_symlink() and root in target.parents:
+    for child in sorted(path.rglob("*"), key=_sort_key):
+        parts = child.relative_to(path).parts
+        target = Path(os.path.realpath(child))
+        if child.is_symlink() and root in target.parents:
             files.append(File(parts, 0, link=target.relative_to(root).parts))
-        elif one.is_file() and not one.is_symlink():
-            files.append(_file(one, parts))
-        elif one.is_symlink() or not one.is_dir() or not os.access(one, os.R_OK):
-            skipped.append(one)
+        elif child.is_file() and not child.is_symlink():
+            files.append(_file(child, parts))
+        elif child.is_symlink() or not child.is_dir() or not os.access(child, os.R_OK):
+            skipped.append(child)
     return files, skipped
 
 

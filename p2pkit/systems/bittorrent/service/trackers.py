@@ -180,8 +180,8 @@ class Announcer:
             "event": event,
             "trackerid": self._tracker_id,
         }
-        given = {key: value for key, value in fields.items() if value not in ("", b"")}
-        query = urlencode(given).replace("+", "%20")
+        params = {key: value for key, value in fields.items() if value not in ("", b"")}
+        query = urlencode(params).replace("+", "%20")
         url = f"{self.url}{'&' if '?' in self.url else '?'}{query}"
         reply = await web_client.get(url, self.node, "Accept-Encoding: gzip\r\n")
         length = reply.header("content-length")
@@ -245,8 +245,10 @@ def _progress(node: NetNode) -> dict[str, int]:
     exchange = node.protocol.exchange
     left = UNKNOWN_LEFT_BYTES if exchange is None else exchange.content.missing_bytes
     received, sent = (  # a Piece message has 9 bytes before its block
-        one["Piece"].payload_bytes - 9 * one["Piece"].messages if "Piece" in one else 0
-        for one in (node.counters.received, node.counters.sent)
+        counts["Piece"].payload_bytes - 9 * counts["Piece"].messages
+        if "Piece" in counts
+        else 0
+        for counts in (node.counters.received, node.counters.sent)
     )
     return {"downloaded": received, "left": left, "uploaded": sent}
 

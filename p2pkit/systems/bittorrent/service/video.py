@@ -31,11 +31,14 @@ class VideoServer:
         self.content = node.exchange.content
         self.files: dict[str, tuple[int, int]] = {}  # start and length, by path
         metainfo = self.content.metainfo
-        at = 0
+        offset = 0
         for file in metainfo.files:
             if not file.is_padding:
-                self.files["/".join(("", metainfo.name, *file.path))] = at, file.length
-            at += file.length
+                self.files["/".join(("", metainfo.name, *file.path))] = (
+                    offset,
+                    file.length,
+                )
+            offset += file.length
         self._playheads: dict[object, int] = {}  # by reader
         self._on_piece = asyncio.Event()
 
@@ -63,18 +66,20 @@ class VideoServer:
         self, offset: int, start: int, end: int
     ) -> AsyncGenerator[bytes, None]:
         reader = object()
-        at = offset + start
+        position = offset + start
         size = self.content.metainfo.piece_length
         try:
-            while at < offset + end:
-                self._playheads[reader] = at
-                await self._wait_for(at // size)
-                length = min(offset + end - at, size - at % size, PART_BYTES)
-                if len(data := self.content.store.read(at, length)) < length:
+            while position < offset + end:
+                self._playheads[reader] = position
+                await self._wait_for(position // size)
+                length = min(
+                    offset + end - position, size - position % size, PART_BYTES
+                )
+                if len(data := self.content.store.read(position, length)) < length:
                     reason = "the file was cut or moved while it played: get it again"
                     raise TransportError(reason)
                 yield data
-                at += length
+                position += length
         finally:
             self._playheads.pop(reader, None)
             self._seek()

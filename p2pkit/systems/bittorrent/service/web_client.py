@@ -32,8 +32,8 @@ class Response(NamedTuple):
 
     def header(self, name: str) -> str:
         """Return the value of a header; empty if there is none."""
-        found = re.search(rf"(?im)^{name}: *([^\r\n]*)", self.head)
-        return found[1].strip() if found else ""
+        match = re.search(rf"(?im)^{name}: *([^\r\n]*)", self.head)
+        return match[1].strip() if match else ""
 
     def require_ok(self) -> None:
         """Raise unless the status is 2xx."""

@@ -68,7 +68,9 @@ class WebSeed:
         buffer = bytearray()
 
         def send(*messages: Any) -> None:
-            writer.write(b"".join(framing.wrap(codec.encode(x)) for x in messages))
+            writer.write(
+                b"".join(framing.wrap(codec.encode(message)) for message in messages)
+            )
 
         is_fast = bytes.fromhex("0000000000000004")
         send(m.Handshake(self.metainfo.infohash, self._peer_id, is_fast), m.HaveAll())
@@ -76,8 +78,10 @@ class WebSeed:
         send(extensions, *self._suggestions(-1), m.Unchoke())
         while data := await reader.read(1 << 16):
             buffer += data
-            received = [codec.decode(one) for one in framing.split(buffer)]
-            for request in [one for one in received if isinstance(one, m.Request)]:
+            received = [codec.decode(frame) for frame in framing.split(buffer)]
+            for request in [
+                message for message in received if isinstance(message, m.Request)
+            ]:
                 async with asyncio.timeout(web_client.TIMEOUT_S):
                     block = await self._fetch_block(request)
                 ahead = () if request.begin else self._suggestions(request.index)
@@ -94,11 +98,11 @@ class WebSeed:
 
     async def _fetch_block(self, request: m.Request) -> bytes:
         """Fetch a block, which may span several files."""
-        at = request.index * self.metainfo.piece_length + request.begin
-        found = b""
-        for index, start, length in self._files.spans(at, request.length):
+        offset = request.index * self.metainfo.piece_length + request.begin
+        block = b""
+        for index, start, length in self._files.spans(offset, request.length):
             if self.metainfo.files[index].is_padding:
-                found += bytes(length)
+                block += bytes(length)
                 continue
             skipped = start - self._cursor[1]
             is_near = self._cursor[0] == index and 0 <= skipped <= MAX_SKIPPED_BYTES
@@ -108,9 +112,9 @@ class WebSeed:
             read = self._reply.reader.readexactly
             while skipped:
                 skipped -= len(await read(min(skipped, 1 << 16)))
-            found += await read(length)
+            block += await read(length)
             self._cursor = index, start + length
-        return found
+        return block
 
     async def _open(self, index: int, start: int) -> int:
         """Request a file from an offset; return how many leading bytes to skip."""

@@ -49,12 +49,12 @@ class Accounts:
         return self.look_up(form)
 
     def look_up(self, form: dict[str, str]) -> str:
-        given = self._from_form(form)
-        if given.name not in self.db.accounts:
+        account = self._from_form(form)
+        if account.name not in self.db.accounts:
             return _error(NOT_FOUND, "No account has that address: create one.")
-        if given.key not in self.by_key:
+        if account.key not in self.by_key:
             return _error(BAD_PASSWORD, "That account has another password.")
-        return element("account_out", authenticator=given.key)
+        return element("account_out", authenticator=account.key)
 
     def _from_form(self, form: dict[str, str]) -> Account:
         name = form.get("email_addr", "").strip().lower()

@@ -78,14 +78,14 @@ class Client:
 
     def inspect(self) -> dict[str, Any]:
         machine = self.machine
-        one = self.volunteer
+        volunteer = self.volunteer
         return {
             "role": "volunteer",
             "kind": machine.kind,
             "gflops": machine.gflops,
             "computed": machine.computed,
-            "host": one.attachment.host if one else 0,
-            "task": one.task if one else "",
+            "host": volunteer.attachment.host if volunteer else 0,
+            "task": volunteer.task if volunteer else "",
             "has_left": machine.departed_s is not None,
         }
 
@@ -102,12 +102,12 @@ class Client:
     async def _fetch_master_page(self, session: Session) -> None:
         page = await session.request(Request("GET", "/"))
         if b"boinc_scheduler" in page.body:
-            at = Attachment(session.address)
-            self.volunteer = Volunteer(self.ctx, session, self.machine, at)
+            attachment = Attachment(session.address)
+            self.volunteer = Volunteer(self.ctx, session, self.machine, attachment)
             await self.volunteer.work(self._joined)
-        elif found := re.fullmatch(r"http://(.+)/", page.header("location")):
+        elif redirect := re.fullmatch(r"http://(.+)/", page.header("location")):
             try:
-                there = core.parse_address(found[1])
+                there = core.parse_address(redirect[1])
             except core.LocalProtocolError as error:
                 raise core.RemoteProtocolError("invalid redirect") from error
             self.attach(Attachment(there))

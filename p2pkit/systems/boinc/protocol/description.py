@@ -47,9 +47,9 @@ def submit(node: Actor, text: str = "hello", units: int = 2) -> Script:
 
     yield from stage.until(is_done, f"the results of {batch}", 60)
     ended = yield project.units(batch)
-    wrong = sum(one.output != one.input[::-1] for one in ended)
+    wrong = sum(unit.output != unit.input[::-1] for unit in ended)
     expect(not wrong, f"{wrong} of {units} work units of {batch} have no true result")
-    tasks = sum(len(one.tasks) for one in ended)
+    tasks = sum(len(unit.tasks) for unit in ended)
     return f"{project} validated {units} work units from {tasks} tasks."
 
 
@@ -62,15 +62,22 @@ def become(node: Actor, behavior: Behavior = "lying") -> Script:
 def _look(node: Boinc) -> Look:
     """Report a volunteer's host number, or the project's results by host number."""
     if node.project is None:
-        it = node.inspect()
-        return Look(BUSY if it["task"] else IDLE, group="volunteers", data=it["host"])
+        state = node.inspect()
+        return Look(
+            BUSY if state["task"] else IDLE, group="volunteers", data=state["host"]
+        )
     db = node.project.db
     results = dict[int, list[str]]()
     units = list(islice(reversed(db.units.values()), SHOWN_UNITS))[::-1]
     for task in (task for unit in units for task in unit.tasks):
         results.setdefault(task.host, []).append(RESULTS.get(task.state, PENDING))
-    cells = [RESULTS["valid"] if x.state == "accepted" else PENDING for x in units]
-    hosts = {k: (x.credit, results.get(k, [])[-4:]) for k, x in db.hosts.items()}
+    cells = [
+        RESULTS["valid"] if unit.state == "accepted" else PENDING for unit in units
+    ]
+    hosts = {
+        number: (host.credit, results.get(number, [])[-4:])
+        for number, host in db.hosts.items()
+    }
     return Look(PROJECT, f"{len(db.units)} work units", cells=cells, data=hosts)
 
 
@@ -90,16 +97,22 @@ def _combine(overview: Overview) -> dict[str, Look]:
 
 def _tables(node: Boinc) -> Iterator[PanelTable]:
     if node.project is None:
-        it = node.inspect()
-        row = (it["host"], it["kind"], it["task"], it["computed"])
+        state = node.inspect()
+        row = (state["host"], state["kind"], state["task"], state["computed"])
         yield PanelTable("Volunteer", ("host", "behavior", "task", "computed"), [row])
         return
     db = node.project.db
     known = db.hosts.values()
-    hosts = ((x.name, x.confirmed, x.outvoted, x.credit, x.is_banned) for x in known)
+    hosts = (
+        (host.name, host.confirmed, host.outvoted, host.credit, host.is_banned)
+        for host in known
+    )
     yield PanelTable("Hosts", ("host", "valid", "invalid", "credit", "banned"), hosts)
     latest_first = reversed(db.units.values())
-    units = ((x.name, x.state, [task.state for task in x.tasks]) for x in latest_first)
+    units = (
+        (unit.name, unit.state, [task.state for task in unit.tasks])
+        for unit in latest_first
+    )
     yield PanelTable("Work units", ("unit", "state", "tasks"), units)
 
 

@@ -95,14 +95,14 @@ class Machine:
         """Yield the intervals in which the machine is on, sampling them lazily."""
         times_s = self._switches_s
         rng = self.rng
-        at = (bisect_right(times_s, from_s) - 1) // 2 * 2
+        index = (bisect_right(times_s, from_s) - 1) // 2 * 2
         while True:
-            while len(times_s) < at + 2:
+            while len(times_s) < index + 2:
                 off_s = times_s[-1] + 3600 * rng.weibullvariate(*ON_HOURS)
                 times_s += off_s, off_s + 3600 * rng.lognormvariate(*OFF_HOURS)
-            if times_s[at + 1] > from_s:
-                yield max(from_s, times_s[at]), times_s[at + 1]
-            at += 2
+            if times_s[index + 1] > from_s:
+                yield max(from_s, times_s[index]), times_s[index + 1]
+            index += 2
 
 
 def assign_kinds(config: BoincConfig, size: int) -> list[str]:
@@ -124,7 +124,7 @@ def _map_numbers(output: bytes, change: Callable[[float], float]) -> bytes:
 
     def walk(value: Any) -> Any:
         if isinstance(value, dict):
-            return {key: walk(one) for key, one in value.items()}
+            return {key: walk(member) for key, member in value.items()}
         if isinstance(value, list | tuple):
             return type(value)(map(walk, value))
         return change(value) if type(value) in (int, float) else value

@@ -120,10 +120,12 @@ class Boinc(Protocol):
         self._client.on_closed(peer)
 
     def neighbors(self) -> Iterator[Edge]:
-        if (one := self._client.volunteer) and self.machine.departed_s is None:
-            number = self.choose_id(self.ctx.rng, one.attachment.project, self.config)
-            kind = "computing" if one.task else "idle"
-            yield Edge(kind, Contact(number, one.attachment.project))
+        if (volunteer := self._client.volunteer) and self.machine.departed_s is None:
+            number = self.choose_id(
+                self.ctx.rng, volunteer.attachment.project, self.config
+            )
+            kind = "computing" if volunteer.task else "idle"
+            yield Edge(kind, Contact(number, volunteer.attachment.project))
 
     def inspect(self) -> dict[str, Any]:
         return (self.project or self._client).inspect()

@@ -37,9 +37,9 @@ def may_vote(
     is_foreign = unit.platform not in ("", host.platform)
     if is_foreign and unit.tasks_in("running", "returned"):
         # A unit moves to another platform only when its own has no voter left.
-        alike = (one for one in hosts.values() if one.platform == unit.platform)
-        active = (one for one in alike if not (one.is_banned or one.is_overdue))
-        can_stay = any(may_vote(one, unit, hosts, config) for one in active)
+        alike = (other for other in hosts.values() if other.platform == unit.platform)
+        active = (other for other in alike if not (other.is_banned or other.is_overdue))
+        can_stay = any(may_vote(other, unit, hosts, config) for other in active)
         if can_stay or unit.tasks_in("running"):
             return False
     voters = [hosts[task.host] for task in unit.tasks if task.state != "lost"]
@@ -53,7 +53,9 @@ def would_speed_up(unit: Unit, now_s: float, ends_s: float) -> bool:
 
     A copy that is past its expected end is not counted on: its host is probably off.
     """
-    sooner = sum(now_s <= one.expected_s <= ends_s for one in unit.tasks_in("running"))
+    sooner = sum(
+        now_s <= task.expected_s <= ends_s for task in unit.tasks_in("running")
+    )
     return len(largest_agreement(unit)) + sooner < unit.quorum
 
 
@@ -96,7 +98,7 @@ def credit_for(task: Task, unit: Unit, config: BoincConfig) -> float:
             return task.claim
         case "least":  # inflating it takes a whole quorum
             agreeing = unit.tasks_in("returned", "valid")
-            return min(one.claim for one in agreeing if one.output == unit.output)
+            return min(other.claim for other in agreeing if other.output == unit.output)
         case "fixed":  # independent of what hosts claim
             return config.gflop
 

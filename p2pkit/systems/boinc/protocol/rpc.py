@@ -35,8 +35,10 @@ def schedule(project: Project, xml: str, url: str) -> str:
     except Refusal as refusal:
         project.refusals.append(refusal)
         parts = []
-    for one in project.refusals:
-        parts.append(f'<message priority="low">{escape(one.why, False)}</message>\n')
+    for reported in project.refusals:
+        parts.append(
+            f'<message priority="low">{escape(reported.why, False)}</message>\n'
+        )
     return element(
         "scheduler_reply",
         *parts,
@@ -139,7 +141,7 @@ def _lost_tasks(project: Project, host: Host, xml: str) -> Iterator[Task]:
     if "<other_results" not in xml:
         return
     listed = [*find_all(xml, "other_result"), *find_all(xml, "result")]
-    names = {text(one, "name") for one in listed}
+    names = {text(result, "name") for result in listed}
     for task in list(project.scheduler.unreported[host.name].values()):
         if task.name in names:
             continue

@@ -57,7 +57,9 @@ class Scheduler:
         units = () if host.is_banned else self._by_urgency(host)
         hosts = self.db.hosts
         config = self.config
-        fit = (one for one in units if replication.may_vote(host, one, hosts, config))
+        fit = (
+            unit for unit in units if replication.may_vote(host, unit, hosts, config)
+        )
         if (unit := next(fit, None)) is None:
             self.idle.add(host.name)
             return None

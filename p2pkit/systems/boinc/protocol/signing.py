@@ -79,4 +79,4 @@ def _to_text(*numbers: int) -> str:
 def _from_text(text: str) -> list[int]:
     data = bytes.fromhex(text.partition(".")[0])
     starts = range(0, len(data), KEY_BYTES)
-    return [int.from_bytes(data[at : at + KEY_BYTES]) for at in starts]
+    return [int.from_bytes(data[start : start + KEY_BYTES]) for start in starts]

@@ -85,7 +85,9 @@ class Validator:
         unit.state = "accepted"
         unit.output = output
         unit.error = ""
-        hosts = (one.host for one in unit.tasks_in("returned") if one.output == output)
+        hosts = (
+            task.host for task in unit.tasks_in("returned") if task.output == output
+        )
         self._close(unit, events.Accepted(unit.name, tuple(hosts)))
 
     def _close(self, unit: Unit, event: events.Accepted | events.GivenUp) -> None:

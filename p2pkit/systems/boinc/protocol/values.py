@@ -62,7 +62,7 @@ def _add_tags(value: Any) -> Any:
     if value is None or isinstance(value, (int, float, str)):
         return value
     if isinstance(value, list):
-        return [_add_tags(one) for one in value]
+        return [_add_tags(element) for element in value]
     for tag, (kind, write, _) in _TAGS.items():
         if isinstance(value, kind):
             return {tag: _add_tags(write(value))}

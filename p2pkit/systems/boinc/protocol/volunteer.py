@@ -51,7 +51,7 @@ class Volunteer:
             reply = await self._call_scheduler(reports)
             if self.attachment.host:
                 joined.finish(None)
-            acked = {text(one, "name") for one in find_all(reply, "result_ack")}
+            acked = {text(ack, "name") for ack in find_all(reply, "result_ack")}
             reports = [
                 report for report in reports if text(report, "name") not in acked
             ]
@@ -69,15 +69,15 @@ class Volunteer:
                 )
 
     async def _call_scheduler(self, reports: list[str]) -> str:
-        at = self.attachment
+        attachment = self.attachment
         machine = self.machine
-        if not at.key:
+        if not attachment.key:
             name = f"{self.ctx.me.id:x}"
             password = self.ctx.rng.randbytes(16).hex()
             form = f"email_addr={password[:8]}@{name}.invalid&passwd_hash={password}"
             account = await _request(self.session, "GET", f"/create_account.php?{form}")
-            at.key = text(account, "authenticator")
-        at.seqno += 1
+            attachment.key = text(account, "authenticator")
+        attachment.seqno += 1
         flops = machine.gflops * 1e9
         info = element("host_info", p_vendor=machine.platform, p_fpops=flops)
         request = element(
@@ -85,16 +85,18 @@ class Volunteer:
             *reports,
             element("other_results"),
             info,
-            authenticator=at.key,
-            hostid=at.host,
-            rpc_seqno=at.seqno,
+            authenticator=attachment.key,
+            hostid=attachment.host,
+            rpc_seqno=attachment.seqno,
             platform_name="p2pkit",
             cpu_req_instances=1,
-            code_sign_key=at.signing_key,
+            code_sign_key=attachment.signing_key,
         )
         reply = await _request(self.session, "POST", "/scheduler", request.encode())
-        at.host = int(number(reply, "hostid")) or at.host
-        at.signing_key = at.signing_key or text(reply, "code_sign_key")  # only once
+        attachment.host = int(number(reply, "hostid")) or attachment.host
+        attachment.signing_key = attachment.signing_key or text(
+            reply, "code_sign_key"
+        )  # only once
         return reply
 
     async def _run_task(self, task: str, reply: str) -> str:
@@ -155,7 +157,10 @@ async def _request(
 
 
 def _find_by_name(reply: str, tag: str, name: str) -> str:
-    return next((one for one in find_all(reply, tag) if text(one, "name") == name), "")
+    return next(
+        (content for content in find_all(reply, tag) if text(content, "name") == name),
+        "",
+    )
 
 
 async def _download(session: Session, info: str) -> bytes:

@@ -62,8 +62,10 @@ def find_all(xml: str, tag: str) -> Iterator[str]:
     opening = f"<{tag}>"
     closing = f"</{tag}>"
     end = 0
-    while (at := xml.find(opening, end)) >= 0 and (end := xml.find(closing, at)) >= 0:
-        yield xml[at + len(opening) : end].strip()
+    while (start := xml.find(opening, end)) >= 0 and (
+        end := xml.find(closing, start)
+    ) >= 0:
+        yield xml[start + len(opening) : end].strip()
 
 
 def text(xml: str, tag: str) -> str:
@@ -116,9 +118,9 @@ class UploadFraming(HttpFraming):
         return UploadFraming(self.max_bytes)
 
     def split(self, buffer: bytearray) -> list[bytes]:
-        if found := super().split(buffer):
+        if messages := super().split(buffer):
             self._next_bytes = MIN_RESUME_BYTES
         if len(buffer) >= self._next_bytes and buffer.startswith(b"POST /upload "):
             self._next_bytes = len(buffer) * 5 // 4  # keeps the total size linear
-            found.append(PART_METHOD.encode() + buffer.removeprefix(b"POST"))
-        return found
+            messages.append(PART_METHOD.encode() + buffer.removeprefix(b"POST"))
+        return messages

@@ -37,7 +37,9 @@ class Connections:
         self.is_firewalled = session.config.firewalled
 
     def __iter__(self) -> Iterator[Connection]:
-        return iter([one for one in self.by_stream.values() if one.user])
+        return iter(
+            [connection for connection in self.by_stream.values() if connection.user]
+        )
 
     def reach(self, peer: m.Endpoint) -> None:
         """Connect to a peer, or ask the server for a callback if its id is low."""

@@ -73,7 +73,7 @@ def _setup(stage: Stage) -> Script:
 
 
 def _download(stage: Stage) -> Script:
-    peers = [one for one in stage.alive if one.index]
+    peers = [peer for peer in stage.alive if peer.index]
     node = stage.pick(peers)
     owner = stage.pick(peer for peer in peers if peer.index != node.index)
     name = _song(owner)
@@ -135,19 +135,21 @@ def _tables(node: Edonkey) -> Iterator[PanelTable]:
     uploads = node.uploads
     slots = node.uploads.slots
     servers = session.servers[:1] if session.id else []
-    login = [(Peer(x), session.id, session.endpoint.is_low) for x in servers]
+    login = [(Peer(server), session.id, session.endpoint.is_low) for server in servers]
     yield PanelTable("Server", ("node", "our id", "low id"), login)
     held = node.files.values()
-    files = ((one.link.name, f"{one.have.bit_count()} of {one.parts}") for one in held)
+    files = (
+        (file.link.name, f"{file.have.bit_count()} of {file.parts}") for file in held
+    )
     yield PanelTable("Files", ("name", "verified parts"), files)
     waiting = sorted(uploads.queue.values(), key=uploads.score, reverse=True)
     rows = (
         (
-            Peer((one.peer.stream[0], one.peer.port)),
-            round(uploads.credit_of(one.peer.user), 1),
-            "in a slot" if one.peer.user in slots else round(uploads.score(one)),
+            Peer((upload.peer.stream[0], upload.peer.port)),
+            round(uploads.credit_of(upload.peer.user), 1),
+            "in a slot" if upload.peer.user in slots else round(uploads.score(upload)),
         )
-        for one in (*slots.values(), *waiting)
+        for upload in (*slots.values(), *waiting)
     )
     yield PanelTable("Upload queue", ("peer", "credit", "score"), rows)
 

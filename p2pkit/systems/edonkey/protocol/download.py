@@ -197,15 +197,19 @@ class Download:
 
     def _pick_part(self, source: Source) -> int | None:
         """Pick an unassigned file part: a partly received one, else the rarest."""
-        others = [x for x in self.sources.values() if x.peer and x is not source]
-        busy = {one.part for one in others}
+        others = [
+            other
+            for other in self.sources.values()
+            if other.peer and other is not source
+        ]
+        busy = {other.part for other in others}
         wanted = source.has & ~self.file.have
         choices = []
         for part in range(wanted.bit_length()):
             if wanted >> part & 1 and part not in busy and self.file.span(part):
-                holders = [x for x in others if x.has >> part & 1]
+                holders = [other for other in others if other.has >> part & 1]
                 spoiled = source.corrupt.count(part)
-                if not any(x.corrupt.count(part) < spoiled for x in holders):
+                if not any(holder.corrupt.count(part) < spoiled for holder in holders):
                     is_new = part not in self.partials
                     draw = self.ctx.rng.random()
                     choices.append(((spoiled, is_new, len(holders), draw), part))
@@ -232,11 +236,11 @@ class Download:
         self._set_state(source, "sending", self.config.timeout_s)
         offset = self.partials[part].offset
         stop = self.file.span(part).stop
-        ranges = [one for one in source.requested if one[1] > offset]
+        ranges = [span for span in source.requested if span[1] > offset]
         start = ranges[-1][1] if ranges else offset
         still_open = len(ranges)
         if starts := range(start, stop, m.BLOCK_BYTES)[: 3 - still_open]:
-            ranges += [(one, min(one + m.BLOCK_BYTES, stop)) for one in starts]
+            ranges += [(begin, min(begin + m.BLOCK_BYTES, stop)) for begin in starts]
             source.requested = tuple(ranges)
             self._send(source, m.RequestParts(self.hash, source.requested))
 
@@ -303,7 +307,7 @@ class Download:
         for source in list(self.sources.values()):
             if now_s >= source.due_s and len(source.corrupt) < MAX_CORRUPT_PARTS:
                 self._on_due(source)
-        states = [one.state for one in self.sources.values()]
+        states = [source.state for source in self.sources.values()]
         is_sending = "sending" in states
         idle_s = now_s - self._last_data_s
         if "queued" in states:

@@ -60,21 +60,25 @@ class Ed2kLink(NamedTuple):
             raise LocalProtocolError(reason)
         if "|" not in text:  # as browsers copy it
             text = re.sub("%7[cC]", "|", text)
-        if not (found := LINK.fullmatch(text)):
+        if not (match := LINK.fullmatch(text)):
             reason = (
                 f"{brief(text)} is not an eDonkey file link: write "
                 "'ed2k://|file|NAME|SIZE|HASH|/' in quotes, with 32 hex digits as HASH"
             )
             raise LocalProtocolError(reason)
-        name, size, digits, rest = found.groups()
+        name, size, digits, rest = match.groups()
         try:
             name = unquote(name, errors="strict")
         except UnicodeDecodeError:  # older clients escape Latin-1
             name = unquote(name, "latin-1")
         require_valid(name, int(size))
         listed = re.search(r"(?:^|\|)sources,([^|]+)", rest)
-        given = listed[1].split(",") if listed else []
-        sources = [parse_address(one) for one in given if not NAMED_HOST.fullmatch(one)]
+        addresses = listed[1].split(",") if listed else []
+        sources = [
+            parse_address(address)
+            for address in addresses
+            if not NAMED_HOST.fullmatch(address)
+        ]
         return cls(name, int(size), bytes.fromhex(digits), tuple(sources))
 
     def __str__(self) -> str:

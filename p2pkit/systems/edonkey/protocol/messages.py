@@ -34,10 +34,10 @@ def high_id(host: str) -> int:
 
 def user_hash(node_id: int) -> bytes:
     """Return a node's user hash, with the two eMule marker bytes Wireshark needs."""
-    made = bytearray((node_id % (1 << 128)).to_bytes(16, "big"))
-    made[5] = 0x0E
-    made[14] = 0x6F
-    return bytes(made)
+    hash_bytes = bytearray((node_id % (1 << 128)).to_bytes(16, "big"))
+    hash_bytes[5] = 0x0E
+    hash_bytes[14] = 0x6F
+    return bytes(hash_bytes)
 
 
 class Endpoint(NamedTuple):

@@ -164,11 +164,13 @@ class Edonkey(core.Protocol):
         for download in downloads:
             source = download.sources.get(peer.endpoint)
             if source and source.peer:
-                others = [x for x in downloads if x is not download]
-                if source.state == "idle" and any(x.attach(peer) for x in others):
+                others = [other for other in downloads if other is not download]
+                if source.state == "idle" and any(
+                    other.attach(peer) for other in others
+                ):
                     download.detach(source)
                 return
-        any(one.attach(peer) for one in downloads)
+        any(download.attach(peer) for download in downloads)
 
     def _tick(self) -> None:
         self._timer = self.ctx.after(TICK_S, self._tick)

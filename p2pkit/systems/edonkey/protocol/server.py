@@ -55,7 +55,7 @@ def matches(query: m.Query, file: m.FileInfo, keywords: frozenset[str]) -> bool:
         wanted = words(query)
         return bool(wanted) and wanted <= keywords
     if isinstance(query, m.Operator):
-        left, right = (matches(one, file, keywords) for one in query[1:])
+        left, right = (matches(operand, file, keywords) for operand in query[1:])
         return (left and right, left or right, left and not right)[query.code]
     if isinstance(query.value, str):
         texts = {wire.KIND: file.kind, wire.EXTENSION: file.name.rpartition(".")[2]}
@@ -128,8 +128,8 @@ class Ed2kServer(Protocol):
             case m.GetSources():
                 holders = self.index.get(message.hash, {}).values()
                 peers = (holder.endpoint for holder in holders if holder is not client)
-                found = [peer for peer in peers if peer.id]
-                some = self.ctx.rng.sample(found, min(len(found), MAX_SOURCES))
+                sources = [peer for peer in peers if peer.id]
+                some = self.ctx.rng.sample(sources, min(len(sources), MAX_SOURCES))
                 self.ctx.send(stream, m.FoundSources(message.hash, tuple(some)))
             case m.CallbackRequest():
                 self._relay(client, message.id)

@@ -118,14 +118,18 @@ class Session:
                 self.id = message.id
                 self._tried = []
                 self._backoff_s = self.config.retry_s
-                self.servers.sort(key=lambda one: one != stream)
+                self.servers.sort(key=lambda address: address != stream)
                 self.offer(self.files.values())
                 self.ctx.emit(core.Joined(1))
                 self.joined.finish(self.id)
             case m.ServerList() if message.servers and not self.id:
                 # The contact is a peer, and names its server.
                 server = message.servers[0].address
-                others = [one for one in self.servers if one not in (stream, server)]
+                others = [
+                    address
+                    for address in self.servers
+                    if address not in (stream, server)
+                ]
                 self.servers = [server, *others]
                 self.ctx.close(stream)
             case m.SearchResult() if self._searches:

@@ -150,7 +150,9 @@ class Uploads:
         if not all(b - a <= m.BLOCK_BYTES and file.has_range(a, b) for a, b in ranges):
             raise RemoteProtocolError("invalid range")
         wanted = tuple(dict.fromkeys((file.link.hash, a, b) for a, b in ranges))
-        new = [(file, *one[1:]) for one in wanted if one not in slot.requested]
+        new = [
+            (file, *request[1:]) for request in wanted if request not in slot.requested
+        ]
         if len(slot.pending) + len(new) > MAX_PENDING_RANGES:
             raise RemoteProtocolError("too many ranges")
         slot.requested = wanted
@@ -160,7 +162,7 @@ class Uploads:
     def _send_data(self) -> None:
         """Send packets to the slots round-robin, at the configured rate."""
         while not self._is_throttled:
-            slot = next((one for one in self.slots.values() if one.pending), None)
+            slot = next((slot for slot in self.slots.values() if slot.pending), None)
             if slot is None:
                 return
             sent_bytes = self._send_packet(slot)

@@ -57,7 +57,7 @@ class Reader:
 
     def tags(self) -> dict[bytes, Any]:
         """Read a list of named values; a type with bit 7 set has a one-byte name."""
-        found: dict[bytes, Any] = {}
+        tags: dict[bytes, Any] = {}
         for _ in range(self.number(4)):
             is_short, kind = divmod(self.number(1), 0x80)
             name = self.take(1 if is_short else self.number(2))
@@ -69,8 +69,8 @@ class Reader:
                 value = self.take(16 if kind == 1 else self.number(4))
             else:
                 raise RemoteProtocolError("unknown tag type")
-            found.setdefault(name, value)  # aMule repeats a name in a second encoding
-        return found
+            tags.setdefault(name, value)  # aMule repeats a name in a second encoding
+        return tags
 
 
 class Field(NamedTuple):

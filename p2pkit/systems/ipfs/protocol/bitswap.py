@@ -50,7 +50,7 @@ class Bitswap:
         return protobuf(
             (1, protobuf(*wants, (2, self.is_full or None)) or None),
             *((3, block) for block in blocks),
-            *((4, ha) for ha in has),
+            *((4, presence) for presence in has),
         )
 
     @classmethod
@@ -59,13 +59,13 @@ class Bitswap:
         wantlist = Fields(fields.blob(1))
         message = cls(is_full=bool(wantlist.number(2)))
         entries = map(Fields, wantlist.blobs(1))
-        for one in sorted(entries, key=lambda one: -one.number(2)):  # by priority
-            flags = (bool(one.number(number)) for number in (3, 4, 5))
-            message.wants.append(Want(Cid.decode(one.blob(1)), *flags))
-        for one in map(Fields, fields.blobs(3)):
-            message.blocks[_cid_of(one.blob(1), one.blob(2))] = one.blob(2)
-        for one in map(Fields, fields.blobs(4)):
-            message.has[Cid.decode(one.blob(1))] = not one.number(2)
+        for entry in sorted(entries, key=lambda entry: -entry.number(2)):  # by priority
+            flags = (bool(entry.number(number)) for number in (3, 4, 5))
+            message.wants.append(Want(Cid.decode(entry.blob(1)), *flags))
+        for entry in map(Fields, fields.blobs(3)):
+            message.blocks[_cid_of(entry.blob(1), entry.blob(2))] = entry.blob(2)
+        for entry in map(Fields, fields.blobs(4)):
+            message.has[Cid.decode(entry.blob(1))] = not entry.number(2)
         return message
 
 
@@ -75,9 +75,9 @@ def _prefix(cid: Cid) -> bytes:
 
 
 def _cid_of(prefix: bytes, block: bytes) -> Cid:
-    version, at = read_varint(prefix)
-    codec, at = read_varint(prefix, at)
-    function, _ = read_varint(prefix, at)
+    version, offset = read_varint(prefix)
+    codec, offset = read_varint(prefix, offset)
+    function, _ = read_varint(prefix, offset)
     if function not in HASHES or function == IDENTITY:  # never requested
         raise RemoteProtocolError("unknown hash function")
     return Cid(version, codec, function, HASHES[function](block))

@@ -98,16 +98,16 @@ class Cid(msgspec.Struct, frozen=True, gc=False):
         """Return the CID that `data` starts with, and where it ends."""
         version = 0
         codec = DAG_PB
-        at = 0
+        offset = 0
         if not data.startswith(b"\x12\x20"):
             version = 1
-            (codec, at) = encoding.read_varint(data, 1)
-        function, at = encoding.read_varint(data, at)
-        length, at = encoding.read_varint(data, at)
-        cid = cls(version, codec, function, data[at : at + length])
-        if length > MAX_DIGEST_BYTES or bytes(cid) != data[: at + length]:
+            (codec, offset) = encoding.read_varint(data, 1)
+        function, offset = encoding.read_varint(data, offset)
+        length, offset = encoding.read_varint(data, offset)
+        cid = cls(version, codec, function, data[offset : offset + length])
+        if length > MAX_DIGEST_BYTES or bytes(cid) != data[: offset + length]:
             raise RemoteProtocolError("not a CID")
-        return cid, at + length
+        return cid, offset + length
 
     @classmethod
     def decode(cls, data: bytes) -> Self:

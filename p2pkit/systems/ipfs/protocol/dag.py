@@ -117,9 +117,9 @@ def measure(blocks: Blocks, root: Cid) -> DagSize:
             DagSize(node.size, 0, depth).require_bounded(root, blocks.max_bytes)
             below = [extent(link.cid, depth + 1) for link in node.links]
             known[cid] = DagSize(
-                len(block) + sum(one.size for one in below),
-                sum(1 + one.links for one in below),
-                max((1 + one.depth for one in below), default=0),
+                len(block) + sum(child.size for child in below),
+                sum(1 + child.links for child in below),
+                max((1 + child.depth for child in below), default=0),
             )
             known[cid].require_bounded(root, blocks.max_bytes)
         return known[cid]

@@ -83,14 +83,19 @@ def _combine(overview: Overview) -> dict[str, Look]:
 def _tables(node: Ipfs) -> Iterator[PanelTable]:
     sizes = [(len(node.blocks), node.blocks.size_bytes)]
     yield PanelTable("Block store", ("blocks", "bytes"), sizes)
-    peers = {name: Peer(one.listens_at) for name, one in node.host.peers.items()}
+    peers = {
+        name: Peer(connection.listens_at)
+        for name, connection in node.host.peers.items()
+    }
     wants = (
         (str(cid), [peers[holder] for holder in search.holders if holder in peers])
         for cid, search in node.wants.searches.items()
     )
     yield PanelTable("Want list", ("CID", "peers that have it"), wants)
-    ledgers = ((name, one) for name, one in node.ledgers.items() if name in peers)
-    rows = ((peers[name], len(one.due) + len(one.unmet)) for name, one in ledgers)
+    ledgers = ((name, ledger) for name, ledger in node.ledgers.items() if name in peers)
+    rows = (
+        (peers[name], len(ledger.due) + len(ledger.unmet)) for name, ledger in ledgers
+    )
     yield PanelTable("Bitswap ledgers", ("peer", "blocks it wants"), rows)
 
 

@@ -23,8 +23,8 @@ def extract(path: Cid | str, blocks: Blocks) -> Tree:
 
     def unfold(cid: Cid) -> Tree:
         if blocks.node(cid).is_folder:
-            return {name: unfold(one) for name, one in entries(blocks, cid).items()}
-        return b"".join(one for one in read(blocks, cid) if isinstance(one, bytes))
+            return {name: unfold(child) for name, child in entries(blocks, cid).items()}
+        return b"".join(step for step in read(blocks, cid) if isinstance(step, bytes))
 
     *_, target = resolve(blocks, *parse_path(path))
     measure(blocks, target)
@@ -41,7 +41,7 @@ def read(
     end = size if end is None else end
     todo = [(root, 0, size, 0)]
     while todo:
-        cid, at, size, depth = todo.pop()
+        cid, offset, size, depth = todo.pop()
         if depth:
             yield cid
         node = blocks.node(cid)
@@ -52,12 +52,14 @@ def read(
                 f"{root} is refused: {cid} is not the {size:,} bytes that it claims"
             )
             raise ContentError(reason)
-        yield node.data[max(0, start - at) : max(0, end - at)]
-        at += size
+        yield node.data[max(0, start - offset) : max(0, end - offset)]
+        offset += size
         for link, part in zip(node.links[::-1], node.sizes[::-1], strict=True):
-            at -= part
-            if (at < end and at + part > start) or (not part and start <= at <= end):
-                todo.append((link.cid, at, part, depth + 1))
+            offset -= part
+            if (offset < end and offset + part > start) or (
+                not part and start <= offset <= end
+            ):
+                todo.append((link.cid, offset, part, depth + 1))
 
 
 def scan(blocks: Blocks, root: Cid) -> Iterator[Cid | Link]:
@@ -83,12 +85,12 @@ def scan(blocks: Blocks, root: Cid) -> Iterator[Cid | Link]:
 
 def entries(blocks: Blocks, folder: Cid) -> dict[str, Cid]:
     """Return a folder's entries by name, rejecting unsafe or duplicate names."""
-    links = [one for one in scan(blocks, folder) if isinstance(one, Link)]
-    found = {decode_name(link.name): link.cid for link in links}
-    if len(found) < len(links):
+    links = [step for step in scan(blocks, folder) if isinstance(step, Link)]
+    by_name = {decode_name(link.name): link.cid for link in links}
+    if len(by_name) < len(links):
         reason = f"{folder} is refused: two of its entries have the same name"
         raise ContentError(reason)
-    return found
+    return by_name
 
 
 def resolve(blocks: Blocks, cid: Cid, names: Sequence[str]) -> Iterator[Cid]:

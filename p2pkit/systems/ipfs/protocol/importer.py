@@ -79,7 +79,9 @@ class Importer:
 
     def tree(self, content: object) -> Link:
         if isinstance(content, Mapping):
-            return self.folder({name: self.tree(one) for name, one in content.items()})
+            return self.folder(
+                {name: self.tree(child) for name, child in content.items()}
+            )
         if isinstance(content, bytes | bytearray):
             return self.file(bytes(content))
         reason = f"a file is bytes and a folder a dict, not {type(content).__name__}"
@@ -91,12 +93,14 @@ class Importer:
         width = self.profile.max_links
         while len(level) > 1:
             starts = range(0, len(level), width)
-            level = [self._parent(level[at : at + width]) for at in starts]
+            level = [self._parent(level[start : start + width]) for start in starts]
         root, _ = level[0]
         return root
 
     def folder(self, entries: Mapping[str, Link]) -> Link:
-        links = [one._replace(name=encode_name(name)) for name, one in entries.items()]
+        links = [
+            link._replace(name=encode_name(name)) for name, link in entries.items()
+        ]
         links.sort(key=lambda link: link.name)
         for link in links:
             decode_name(link.name)  # reject names that could not be extracted

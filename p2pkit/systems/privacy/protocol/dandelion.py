@@ -113,7 +113,7 @@ class Dandelion(Diffusion):
         rng = self.ctx.rng
         if self.ctx.now() >= self._epoch_ends_s:
             self._epoch_ends_s = self.ctx.now() + self.config.epoch_s
-            peers = [one for one in self.view if one != self.ctx.me.address]
+            peers = [peer for peer in self.view if peer != self.ctx.me.address]
             self.stem_peers = rng.sample(peers, min(self.config.stem_peers, len(peers)))
             self.routes.clear()
         if sender not in self.routes:

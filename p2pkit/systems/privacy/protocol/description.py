@@ -53,7 +53,11 @@ def publish(node: Actor, text: str = "hello") -> Script:
     )
     summary = yield from await_spread(stage, repr(text), reached)
     stem = [name for name, event in stage.events(Stemmed) if event.what == rumor]
-    first = (x for x, it in stage.events(Learned) if it.what == rumor and not it.sender)
+    first = (
+        name
+        for name, event in stage.events(Learned)
+        if event.what == rumor and not event.sender
+    )
     way = f"along a stem of {len(stem)} nodes" if stem else "in an onion"
     return f"{node} sent a rumor {way}, and {next(first, node)} diffused it: {summary}."
 
@@ -61,7 +65,7 @@ def publish(node: Actor, text: str = "hello") -> Script:
 def send(node: Actor, to: Actor | None = None, text: str = "hello") -> Script:
     """Send a message through three relays to another node, by default a random one."""
     stage = node.stage
-    to = to or stage.pick(one for one in stage.alive if one.index != node.index)
+    to = to or stage.pick(peer for peer in stage.alive if peer.index != node.index)
     path = yield node.send(to.address, text.encode())
     inbox = (yield to.inspect())["inbox"]
     expect(text.encode() in inbox, f"{to} acknowledged {text!r} but does not have it")
@@ -119,9 +123,9 @@ def _route_tables(node: Dandelion) -> Iterator[PanelTable]:
 
 def _relay_tables(node: Onion) -> Iterator[PanelTable]:
     yield PanelTable("Guards", ("relay",), ([Peer(guard)] for guard in node.guards))
-    texts = ([one.decode(errors="replace")] for one in node.inbox)
+    texts = ([message.decode(errors="replace")] for message in node.inbox)
     yield PanelTable("Messages from unknown senders", ("text",), texts)
-    keys = ((Peer(one), key) for one, key in sorted(node.directory.keys.items()))
+    keys = ((Peer(relay), key) for relay, key in sorted(node.directory.keys.items()))
     yield PanelTable("Directory", ("relay", "public key"), keys)
 
 

@@ -79,8 +79,8 @@ class Directory:
 
     def _request_keys(self) -> None:
         self._timer.cancel()
-        for one in self._missing:
-            self.ctx.send(one, Key(self.public, wants_reply=True))
+        for relay in self._missing:
+            self.ctx.send(relay, Key(self.public, wants_reply=True))
         if self._missing:
             self._timer = self.ctx.after(RESEND_S, self._request_keys)
         else:

@@ -100,13 +100,13 @@ class Onion(Diffusion):
 
     def _choose_path(self, to: Address) -> list[Address]:
         rng = self.ctx.rng
-        relays = [one for one in self._relays() if one != to]
+        relays = [relay for relay in self._relays() if relay != to]
         if not self.config.guards:
             return rng.sample(relays, HOPS)
         # A second guard is drawn only for messages to the first.
         if self.guards in ([], [to]):
             self.guards.append(rng.choice(relays))
-        guard = next(one for one in self.guards if one != to)
+        guard = next(relay for relay in self.guards if relay != to)
         if guard not in relays:  # otherwise blocking a guard would force a new one
             reason = (
                 f"the guard {format_address(guard)} has not sent its key since this "
@@ -123,7 +123,7 @@ class Onion(Diffusion):
             reason = f"cannot send to {to!r}: give the address of another known relay"
             raise core.LocalProtocolError(reason)
         path = self._choose_path(to)
-        publics = [self.directory.keys[one] for one in (*path, to)]
+        publics = [self.directory.keys[hop] for hop in (*path, to)]
         onion, keys = layers.wrap(publics, command, body, self.ctx.rng)
         operation = Operation[Any](verb, 0, next(self._op_ids), self.ctx.now())
         operation.then(lambda ended: self.ctx.emit(ended.event()))
@@ -197,11 +197,11 @@ class Onion(Diffusion):
 
     def _trace_steps(self, hops: list[Address], began_s: float) -> tuple[Step, ...]:
         """Return a circuit's trace steps; the sender cannot time individual hops."""
-        ids = tuple(self.choose_id(self.ctx.rng, one, None) for one in hops)
+        ids = tuple(self.choose_id(self.ctx.rng, address, None) for address in hops)
         now_s = self.ctx.now()  # equal times mark the steps as one forwarded request
         return tuple(
-            Step(one, hop, began_s, now_s, "answered", ids[hop : hop + 1])
-            for hop, one in enumerate(ids, start=1)
+            Step(node_id, hop, began_s, now_s, "answered", ids[hop : hop + 1])
+            for hop, node_id in enumerate(ids, start=1)
         )
 
     def _relays(self) -> list[Address]:

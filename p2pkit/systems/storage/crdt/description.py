@@ -100,7 +100,7 @@ def _tables(node: Crdt) -> Iterator[PanelTable]:
 
 def _recover(disks: Sequence[bytes]) -> Iterator[RestoreCall]:
     tables = (msgpack.decode(disk, type=SavedState).held for disk in disks)
-    entries = tuple(dict.fromkeys(one for held in tables for one in held))
+    entries = tuple(dict.fromkeys(entry for held in tables for entry in held))
     yield RestoreCall("merge", (entries,), at_all=True)
 
 

@@ -131,11 +131,11 @@ class Crdt(Protocol):
 
     def inspect(self) -> dict[str, Any]:
         """Return every value, by type and name."""
-        found: dict[str, Any] = {kind.__name__: {} for kind in TYPES.values()}
-        for (kind, name), one in self.objects.items():
-            value = sorted(one.value()) if kind is t.ORSet else one.value()
-            found[kind.__name__][name.decode(errors="backslashreplace")] = value
-        return found
+        by_type: dict[str, Any] = {kind.__name__: {} for kind in TYPES.values()}
+        for (kind, name), crdt in self.objects.items():
+            value = sorted(crdt.value()) if kind is t.ORSet else crdt.value()
+            by_type[kind.__name__][name.decode(errors="backslashreplace")] = value
+        return by_type
 
     def save(self) -> bytes:
         """Return all deltas, for a restart."""

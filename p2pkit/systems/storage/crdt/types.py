@@ -76,8 +76,8 @@ class ORSet:
         return Tag(element, writer, adds + 1, False)
 
     def remove(self, element: bytes) -> list[Tag]:
-        seen = self.tags.get(element, {}).items()
-        return [Tag(element, writer, adds, True) for writer, (adds, _) in seen]
+        observed = self.tags.get(element, {}).items()
+        return [Tag(element, writer, adds, True) for writer, (adds, _) in observed]
 
     def merge(self, delta: Tag) -> None:
         tags = self.tags.setdefault(delta.element, {})

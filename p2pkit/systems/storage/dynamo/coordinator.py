@@ -30,18 +30,18 @@ class Coordinator:
     async def get(self, key: bytes) -> Siblings:
         """Read from R replicas and return their merged versions."""
         read = await self.read(key, self.config.r)
-        found = self.merged(read)
+        siblings = self.merged(read)
         if self.config.read_repair == "background":
             read.ended.then(lambda _: self.repair(read))
         elif (
             self.config.read_repair == "blocking"
-            and found.versions
-            and m.fits_limit(found)
+            and siblings.versions
+            and m.fits_limit(siblings)
         ):
-            current = sum(reply.siblings == found for reply in read.replies.values())
+            current = sum(reply.siblings == siblings for reply in read.replies.values())
             if current < self.config.w:
-                await self.write(key, found)
-        return found
+                await self.write(key, siblings)
+        return siblings
 
     async def put(self, key: bytes, value: bytes | None, context: Clock | None) -> None:
         """Write a version that supersedes those in `context` to W replicas."""
@@ -51,10 +51,10 @@ class Coordinator:
         read = None
         if config.read_first and (context is None or not has_clocks):
             read = await self.read(key, config.r)
-            found = self.merged(read)
-            context = found.clock
+            siblings = self.merged(read)
+            context = siblings.clock
             time_us = max(
-                [time_us, *(version.time_us + 1 for version in found.versions)]
+                [time_us, *(version.time_us + 1 for version in siblings.versions)]
             )
         if has_clocks:
             read = read or await self.read(key, 1)
@@ -67,13 +67,13 @@ class Coordinator:
     async def stamp(
         self, read: Quorum, value: bytes | None, context: Clock, time_us: int
     ) -> Siblings:
-        """Have one replica assign the write's version id (dot); keeps clocks short."""
+        """Ask one replica to assign the version id (dot), so that clocks stay short."""
         if not m.fits_limit((value, context)):
             reason = (
                 f"the clock of {brief(read.key)} has too many writers: use a new key"
             )
             raise LocalProtocolError(reason)
-        replica = min(read.replies, key=lambda one: one not in read.homes)
+        replica = min(read.replies, key=lambda peer: peer not in read.homes)
         fields = read.key, value, context, time_us, new_writer_name(self.members.ctx)
         reply = await self.members.ask(replica, lambda t: m.Stamp(t, *fields), m.State)
         if not reply:
@@ -102,8 +102,12 @@ class Coordinator:
 
     def repair(self, read: Quorum) -> None:
         """Send the merge of all replies, even late ones, to stale home replicas."""
-        found = self.merged(read)
+        siblings = self.merged(read)
         for peer, reply in read.replies.items():
-            if peer in read.homes and reply.siblings != found and m.fits_limit(found):
-                write = partial(m.Write, key=read.key, siblings=found, home=peer)
+            if (
+                peer in read.homes
+                and reply.siblings != siblings
+                and m.fits_limit(siblings)
+            ):
+                write = partial(m.Write, key=read.key, siblings=siblings, home=peer)
                 self.members.ask(peer, write, m.Written)

@@ -65,8 +65,12 @@ def _look(node: Dynamo) -> Look:
     """Report the latest writes; a node with a single token is drawn at that token."""
     me = node.members.me
     held = node.replica.data
-    writes = ((x.versions[-1].time_us, key) for key, x in held.items() if x.versions)
-    homes = sorted({one for some in node.replica.hints.values() for one in some})
+    writes = (
+        (siblings.versions[-1].time_us, key)
+        for key, siblings in held.items()
+        if siblings.versions
+    )
+    homes = sorted({home for some in node.replica.hints.values() for home in some})
     token = hash_of(f"{format_address(me)}/0") / 2**64
     return Look(
         badge=str(len(held)),
@@ -78,13 +82,15 @@ def _look(node: Dynamo) -> Look:
 
 def _combine(overview: Overview) -> dict[str, Look]:
     """Draw the latest keys at their replicas: on the ring, or else as cells."""
-    writes = sorted(one for look in overview.looks.values() for one in look.data or ())
+    writes = sorted(
+        write for look in overview.looks.values() for write in look.data or ()
+    )
     latest = list(dict.fromkeys(key for _, key in reversed(writes)))[:SHOWN_KEYS]
     labels = {key: key.decode(errors="replace")[:12] for key in latest}
     looks = {}
     for name, look in overview.looks.items():
         held = sorted(key for _, key in look.data or () if key in labels)
-        keys = [Key(hash_of(x) / 2**64, labels[x], labels[x]) for x in held]
+        keys = [Key(hash_of(key) / 2**64, labels[key], labels[key]) for key in held]
         looks[name] = look._replace(
             color=FRESH if look.data and writes[-1] in look.data else "",
             keys=() if look.id is None else keys,
@@ -96,8 +102,8 @@ def _combine(overview: Overview) -> dict[str, Look]:
 
 def _tables(node: Dynamo) -> Iterator[PanelTable]:
     rows = (
-        (key, list(one.values()), sum(count for _, count in one.clock))
-        for key, one in sorted(node.replica.data.items())
+        (key, list(siblings.values()), sum(count for _, count in siblings.clock))
+        for key, siblings in sorted(node.replica.data.items())
     )
     yield PanelTable("Replica", ("key", "siblings", "writes"), rows)
     hints = node.replica.hints.items()
@@ -108,7 +114,7 @@ def _tables(node: Dynamo) -> Iterator[PanelTable]:
 
 def _recover(disks: Sequence[bytes]) -> Iterator[RestoreCall]:
     tables = (msgpack.decode(disk, type=SavedState)[1] for disk in disks)
-    for entry in dict.fromkeys(one for data in tables for one in data.items()):
+    for entry in dict.fromkeys(entry for data in tables for entry in data.items()):
         yield RestoreCall("merge", entry)
 
 

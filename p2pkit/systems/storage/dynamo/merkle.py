@@ -76,7 +76,11 @@ async def pull(
             return
         compare = partial(Compare, asker=members.me, path=path, hash=tree.hash(path))
         if reply := await members.ask(peer, compare, Branches):
-            differing = [at for at, one in reply.hashes.items() if one != tree.hash(at)]
+            differing = [
+                branch
+                for branch, digest in reply.hashes.items()
+                if digest != tree.hash(branch)
+            ]
             at_once = 1 if depth else len(differing)  # the 16 subtrees in parallel
             below = partial(descend, depth=depth + 1)
             await run_pooled(members.tasks, below, differing, at_once)

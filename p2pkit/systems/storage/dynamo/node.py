@@ -59,8 +59,8 @@ class Dynamo(members.Member):
         """Read all siblings of a key, and the context with which to replace them."""
 
         async def task() -> m.Reading:
-            found = await self.coordinator.get(_require_key(key))
-            return m.Reading(found.values(), found.clock)
+            siblings = await self.coordinator.get(_require_key(key))
+            return m.Reading(siblings.values(), siblings.clock)
 
         return self._start_operation("get", task)
 
@@ -68,8 +68,8 @@ class Dynamo(members.Member):
         """Read a key as a register: return only its latest sibling, or None."""
 
         async def task() -> bytes | None:
-            found = await self.coordinator.get(_require_key(key))
-            return found.versions[-1].value if found.versions else None
+            siblings = await self.coordinator.get(_require_key(key))
+            return siblings.versions[-1].value if siblings.versions else None
 
         return self._start_operation("read", task)
 
@@ -128,7 +128,7 @@ class Dynamo(members.Member):
             keys = replica.deliverable_keys()
             work = partial(run_pooled, tasks, replica.hand_off, keys, MAX_HANDOFFS)
             self._handoff = start(tasks, work, "handoff")
-        peers = [one for one in self.members.up if one != self.members.me]
+        peers = [member for member in self.members.up if member != self.members.me]
         if peers and every and self.members.round % every == 0 and self._sync.done:
             self._syncs += 1
             peer = peers[(self.ctx.me.id + self._syncs) % len(peers)]  # round-robin
@@ -142,8 +142,11 @@ class Dynamo(members.Member):
         data = sorted(self.replica.data.items())
         hints = self.replica.hints
         return {
-            "data": {key.hex(): [v.value for v in one.versions] for key, one in data},
-            "clocks": {key.hex(): dict(one.clock) for key, one in data},
+            "data": {
+                key.hex(): [v.value for v in siblings.versions]
+                for key, siblings in data
+            },
+            "clocks": {key.hex(): dict(siblings.clock) for key, siblings in data},
             "hints": {key.hex(): sorted(homes) for key, homes in hints.items()},
         }
 

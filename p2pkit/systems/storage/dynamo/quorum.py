@@ -43,7 +43,7 @@ class Quorum:
         self.homes = members.owners(key, config.n)
         has_fallbacks = config.sloppy or (config.handoff and expected is Written)
         others = members.walk(key) if has_fallbacks else ()
-        self.fallbacks = (one for one in others if one not in self.homes)
+        self.fallbacks = (member for member in others if member not in self.homes)
         self.replies: dict[Address, Any] = {}  # valid replies, in order of arrival
         self.reached: Operation[None] = Operation("quorum")
         self.ended: Operation[None] = Operation("quorum")

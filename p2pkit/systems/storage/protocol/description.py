@@ -38,14 +38,14 @@ OTHER = "fragment of another value"
 
 def get(node: Actor, value: str = "hello") -> Script:
     """Rebuild the value stored under the hash of this text from its fragments."""
-    found = yield node.get(Id.from_bytes(key_of(value.encode())))
-    return f"{node} {'found no value' if found is None else f'rebuilt {value!r}'}."
+    rebuilt = yield node.get(Id.from_bytes(key_of(value.encode())))
+    return f"{node} {'found no value' if rebuilt is None else f'rebuilt {value!r}'}."
 
 
 def _read(stage: Stage) -> Script:
     node = stage.pick()
-    found = yield node.get(Id.from_bytes(SHOWN_KEY))
-    expect(found == b"hello", f"{node} did not find 'hello'")
+    rebuilt = yield node.get(Id.from_bytes(SHOWN_KEY))
+    expect(rebuilt == b"hello", f"{node} did not find 'hello'")
     return f"{node} rebuilt 'hello' from {stage.config.k} fragments."
 
 
@@ -71,25 +71,28 @@ def _combine(overview: Overview) -> dict[str, Look]:
 
 def members(known: Members) -> PanelTable:
     """Return the table of the ring's members that are up and down."""
-    up = [Peer(one) for one in sorted(known.ring) if one in known.up]
-    down = [Peer(one) for one in sorted(known.ring) if one not in known.up]
+    up = [Peer(member) for member in sorted(known.ring) if member in known.up]
+    down = [Peer(member) for member in sorted(known.ring) if member not in known.up]
     return PanelTable("Members", ("state", "nodes"), [("up", up), ("down", down)])
 
 
 def _tables(node: Storage) -> Iterator[PanelTable]:
-    rows = ((key, one.index, len(one.data)) for key, one in node.disk.fragments.items())
+    rows = (
+        (key, fragment.index, len(fragment.data))
+        for key, fragment in node.disk.fragments.items()
+    )
     yield PanelTable("Fragments", ("key", "fragment", "bytes"), rows)
     yield members(node.members)
 
 
 def _recover(disks: Sequence[bytes]) -> Iterator[RestoreCall | str]:
-    found: dict[tuple[bytes, int], list[Fragment]] = {}
+    by_key: dict[tuple[bytes, int], list[Fragment]] = {}
     for disk in disks:
         _, k, fragments = msgpack.decode(disk, type=SavedState)
         for key, fragment in fragments.items():
-            found.setdefault((key, k), []).append(fragment)
-    for (key, k), some in found.items():
-        intact = [one for one in some if one.is_intact(key)]
+            by_key.setdefault((key, k), []).append(fragment)
+    for (key, k), some in by_key.items():
+        intact = [fragment for fragment in some if fragment.is_intact(key)]
         value = rebuild(key, intact, k) if intact else None
         lost = (
             f"{key.hex()} has fewer than {k} good fragments in the backup: save more "

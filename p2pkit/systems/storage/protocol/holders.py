@@ -99,8 +99,8 @@ class Holders:
         """Upload each fragment to a node that has none, or else has a duplicate."""
         holding = self.holding()
         first = {index: peer for peer, index in reversed(holding.items())}
-        empty = [one for one in self.asked if self.answers.get(one, 0) is None]
-        duplicates = [one for one in holding if one != first[holding[one]]]
+        empty = [peer for peer in self.asked if self.answers.get(peer, 0) is None]
+        duplicates = [peer for peer in holding if peer != first[holding[peer]]]
         spare = chain(empty, self.unasked, duplicates if self.k > 1 else ())
 
         async def upload(fragment: m.Fragment) -> None:

@@ -49,13 +49,13 @@ def encode(data: bytes, k: int, n: int) -> list[bytes]:
         return reed_solomon.encode(data, k, n)
     pieces = reed_solomon.split(data, k)
     parity = [BytesIO() for _ in range(k, n)]
-    for at in range(0, len(pieces[0]), STRIPE_BYTES):
+    for offset in range(0, len(pieces[0]), STRIPE_BYTES):
         coded = fast.encode(
-            b"".join([piece[at : at + STRIPE_BYTES] for piece in pieces])
+            b"".join([piece[offset : offset + STRIPE_BYTES] for piece in pieces])
         )
         for fragment, stripe in zip(parity, coded[k:], strict=True):
             fragment.write(memoryview(stripe)[HEADER_BYTES:])
-    return pieces + [one.getvalue() for one in parity]
+    return pieces + [fragment.getvalue() for fragment in parity]
 
 
 def decode(fragments: Mapping[int, bytes], k: int, size: int) -> bytes:
@@ -67,12 +67,15 @@ def decode(fragments: Mapping[int, bytes], k: int, size: int) -> bytes:
         return reed_solomon.decode(fragments, k, size)
     length = reed_solomon.fragment_bytes(size, k)
     data = BytesIO()
-    for at in range(0, length, STRIPE_BYTES):
-        step = min(STRIPE_BYTES, length - at)
-        coded = [_header(fast, i, step) + fragments[i][at : at + step] for i in indices]
+    for offset in range(0, length, STRIPE_BYTES):
+        step = min(STRIPE_BYTES, length - offset)
+        coded = [
+            _header(fast, i, step) + fragments[i][offset : offset + step]
+            for i in indices
+        ]
         stripes = memoryview(fast.decode(coded))
         for piece in reversed(range(k)):  # last first, so `data` is allocated only once
-            data.seek(piece * length + at)
+            data.seek(piece * length + offset)
             data.write(stripes[piece * step : (piece + 1) * step])
     data.truncate(size)
     return data.getvalue()

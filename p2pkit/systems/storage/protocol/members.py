@@ -147,13 +147,13 @@ class Members:
         if not self.ring:
             return []
         ring, named = _ring(self.ring, self.config.virtual_nodes)
-        return [named[one] for one in ring.owners(key, count)]
+        return [named[name] for name in ring.owners(key, count)]
 
     def walk(self, key: bytes) -> Iterator[Address]:
         """Yield the live members in ring order, starting at a key."""
         passed = 0
         while more := self.owners(key, 2 * passed + 8)[passed:]:
-            yield from (one for one in more if one in self.up)
+            yield from (member for member in more if member in self.up)
             passed += len(more)
 
     def ask(
@@ -234,14 +234,14 @@ class Members:
         if self.me in self.ring:
             self.merge(((self.me, self.heartbeats[self.me] + 1, True),))
         oldest = self.round - self.config.silent_rounds
-        for peer in [one for one, heard in self.up.items() if heard < oldest]:
+        for peer in [member for member, heard in self.up.items() if heard < oldest]:
             del self.up[peer]
             self.on_lost(peer)
 
     def gossip(self, contacts: Sequence[Address]) -> None:
         """Gossip to a live member, and sometimes a down one, so partitions heal."""
         rng = self.ctx.rng
-        up = [one for one in self.up if one != self.me]
+        up = [member for member in self.up if member != self.me]
         down = sorted({*self.ring, *contacts} - {*self.up, self.me})
         called = [rng.choice(up)] if up else []
         if rng.random() < len(down) / (len(up) + 1):
@@ -250,13 +250,18 @@ class Members:
             self.ctx.send(peer, Gossip(self.terms, self.table(), False))
 
     def table(self) -> MemberTable:
-        return tuple([(one, n, one in self.up) for one, n in self.heartbeats.items()])
+        return tuple(
+            [
+                (member, heartbeat, member in self.up)
+                for member, heartbeat in self.heartbeats.items()
+            ]
+        )
 
     def saved(self) -> MemberTable:
         """Return the table to persist, without the ever-changing heartbeats."""
         return tuple(
-            (one, n if n == RETIRED_HEARTBEAT else 0, is_up)
-            for one, n, is_up in self.table()
+            (member, heartbeat if heartbeat == RETIRED_HEARTBEAT else 0, is_up)
+            for member, heartbeat, is_up in self.table()
         )
 
     def merge(self, table: MemberTable) -> None:
@@ -310,7 +315,7 @@ class Member(Protocol):
 
     def retire(self, address: Address) -> None:
         """Remove a member from the ring permanently; others take over its keys."""
-        if not any(address == heartbeat for heartbeat in self.members.heartbeats):
+        if not any(address == member for member in self.members.heartbeats):
             reason = f"{brief(address)} is no member: name one by its (host, port)"
             raise LocalProtocolError(reason)
         self.members.merge(((address, RETIRED_HEARTBEAT, False),))

@@ -111,7 +111,9 @@ class Storage(members.Member):
 
     def inspect(self) -> dict[str, Any]:
         """Return the index of each fragment held, by key in hexadecimal."""
-        held = {key.hex(): one.index for key, one in self.disk.fragments.items()}
+        held = {
+            key.hex(): fragment.index for key, fragment in self.disk.fragments.items()
+        }
         return {"fragments": held, "used_bytes": self.disk.used_bytes}
 
     def save(self) -> bytes:

@@ -63,7 +63,7 @@ def decode(fragments: Mapping[int, bytes], k: int, size: int) -> bytes:
         coefficients(index, k) + coefficients(i, k) for i, index in enumerate(indices)
     ]
     for i in range(k):
-        pivot = rows.pop(next(at for at in range(i, k) if rows[at][i]))
+        pivot = rows.pop(next(j for j in range(i, k) if rows[j][i]))
         pivot = pivot.translate(MUL_TABLE[INVERSE[pivot[i]]])
         rows = [combine((1, row[i]), (row, pivot)) if row[i] else row for row in rows]
         rows.insert(i, pivot)
@@ -92,7 +92,11 @@ def choose_indices(fragments: Mapping[int, bytes], k: int, size: int) -> list[in
     """Return the k lowest indices of valid fragments, which decode fastest."""
     require_code(k, k)
     length = fragment_bytes(size, k)
-    fit = [i for i, one in fragments.items() if 0 <= i < 256 and len(one) == length]
+    fit = [
+        i
+        for i, fragment in fragments.items()
+        if 0 <= i < 256 and len(fragment) == length
+    ]
     if len(fit) < k:
         reason = (
             f"{size:,} bytes need {k} fragments of {length:,} bytes each, and only "

@@ -59,8 +59,8 @@ class Repair:
         value = await holders.fetch()
         if value is not None:
             await holders.store_missing(value)
-        if made := holders.count() - left:
-            self.ctx.emit(Repaired(int.from_bytes(key), left, made))
+        if restored := holders.count() - left:
+            self.ctx.emit(Repaired(int.from_bytes(key), left, restored))
         if holders.count() <= self.threshold:
             self.stuck[key] = None
 

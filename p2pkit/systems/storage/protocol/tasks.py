@@ -58,8 +58,8 @@ def gather(
             if not left or until():
                 operation.finish(None)
 
-    for one in running:
-        one.then(on_end)
+    for task in running:
+        task.then(on_end)
     if not running:
         operation.finish(None)
     return operation

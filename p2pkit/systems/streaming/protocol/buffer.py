@@ -80,7 +80,9 @@ class Buffer(dict[int, Segment]):
     def add(self, segment: Segment) -> None:
         self[segment.number] = segment
         self.newest = max(self.newest, segment.number)
-        for number in [one for one in self if one <= self.newest - messages.WINDOW]:
+        for number in [
+            number for number in self if number <= self.newest - messages.WINDOW
+        ]:
             del self[number]
 
     def since(self, number: int) -> list[Segment]:
@@ -88,10 +90,12 @@ class Buffer(dict[int, Segment]):
         if number > self.newest:
             return []
         numbers = range(max(number, self.newest - messages.WINDOW), self.newest + 1)
-        return [self[one] for one in numbers if one in self]
+        return [self[held] for held in numbers if held in self]
 
     def masks(self) -> tuple[int, ...]:
-        return tuple(self[one].mask if one in self else 0 for one in self.window)
+        return tuple(
+            self[number].mask if number in self else 0 for number in self.window
+        )
 
     def is_valid(self, chunk: messages.Chunk) -> bool:
         """Return whether a chunk matches the hash that the source signed."""

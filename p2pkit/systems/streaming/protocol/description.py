@@ -35,14 +35,16 @@ def send_segment(node: Actor, kilobytes: int = SEGMENT_BYTES // 1000) -> Script:
     stage = node.stage
     nodes = node.stage.alive
     expect(0 < kilobytes <= 1000, f"a segment has 1 to 1000 kB, not {kilobytes}")
-    are_sources = yield [one.apply(_is_source) for one in nodes]
+    are_sources = yield [peer.apply(_is_source) for peer in nodes]
     source = nodes[are_sources.index(True)] if any(are_sources) else node
     number = yield source.publish(stage.rng.randbytes(1000 * kilobytes))
 
     def reached() -> set[str]:
-        return {name for name, one in stage.events(Buffered) if one.number >= number}
+        return {
+            name for name, event in stage.events(Buffered) if event.number >= number
+        }
 
-    viewers = [one for one in nodes if one.index != source.index]
+    viewers = [peer for peer in nodes if peer.index != source.index]
     summary = yield from await_spread(stage, f"segment {number}", reached, viewers)
     return f"{source} streams: {summary} that watch."
 
@@ -55,21 +57,28 @@ def _look(node: Stream) -> Look:
     """Draw the buffer map of the six newest segments."""
     playback = node.spreading.playback
     buffer = node.spreading.playback.buffer
-    masks = [buffer[one].mask if one in buffer else 0 for one in buffer.window[-6:]]
+    masks = [
+        buffer[number].mask if number in buffer else 0 for number in buffer.window[-6:]
+    ]
     cells = [COMPLETE if mask == FULL_MASK else PARTIAL * bool(mask) for mask in masks]
     color = SOURCE if _is_source(node) else STALLED if playback.is_stalled else VIEWER
     return Look(color, cells=cells)
 
 
 def _tables(node: Stream) -> Iterator[PanelTable]:
-    it = node.spreading.playback
-    row = (it.playhead, float(it.buffer_s), float(it.delay_s), it.stalls)
+    playback = node.spreading.playback
+    row = (
+        playback.playhead,
+        float(playback.buffer_s),
+        float(playback.delay_s),
+        playback.stalls,
+    )
     titles = "next segment", "buffer (s)", "delay (s)", "stalls"
     yield PanelTable("Playback", titles, [row])
     lately_s = node.ctx.now() - node.config.patience_s
     rows = (
-        (Peer(address), one.sent_s > lately_s, one.received_s > lately_s)
-        for address, one in node.spreading.peers.items()
+        (Peer(address), peer.sent_s > lately_s, peer.received_s > lately_s)
+        for address, peer in node.spreading.peers.items()
     )
     columns = "peer", "we send to it", "it sends to us"
     yield PanelTable("Chunk exchange", columns, rows)

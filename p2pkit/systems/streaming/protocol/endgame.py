@@ -25,6 +25,8 @@ def request_late_chunks(relay: Relay) -> None:
     for segment in filter(playback.is_late, relay.buffer.since(playback.playhead)):
         for index in chunk_indices(FULL_MASK & ~segment.mask):
             pull = Pull(segment.number, index)
-            holders = [x for x in relay.peers.values() if x.has(pull.number, index)]
+            holders = [
+                peer for peer in relay.peers.values() if peer.has(pull.number, index)
+            ]
             if others := [holder for holder in holders if pull not in holder.pulled]:
-                relay.pull(max(others, key=lambda one: one.received_s), pull)
+                relay.pull(max(others, key=lambda holder: holder.received_s), pull)

@@ -142,8 +142,8 @@ def _seconds(text: str) -> float:
 
 
 def _media_range(uri: str, span: str, after: int) -> MediaRange:
-    if found := re.fullmatch(r"([0-9]{1,18})(?:@([0-9]{1,18}))?", span):
-        return MediaRange(uri, int(found[1]), int(found[2] or after))
+    if match := re.fullmatch(r"([0-9]{1,18})(?:@([0-9]{1,18}))?", span):
+        return MediaRange(uri, int(match[1]), int(match[2] or after))
     return MediaRange(uri)
 
 
@@ -200,14 +200,14 @@ class LivePlaylist:
         self.has_ended = not header.size
 
     def _playlist_entries(self) -> list[PlaylistSlot]:
-        found = list[PlaylistSlot]()
+        listed = list[PlaylistSlot]()
         lasts_s = 0.0
         for slot in reversed(self.slots):
-            if len(found) >= MIN_ENTRIES and lasts_s >= 3 * self._target_s:
+            if len(listed) >= MIN_ENTRIES and lasts_s >= 3 * self._target_s:
                 break
-            found.append(slot)
+            listed.append(slot)
             lasts_s += slot.segment.header.duration_s
-        return found[::-1]
+        return listed[::-1]
 
     def playlist(self) -> str:
         """Return the playlist text; requires at least one segment."""
@@ -236,6 +236,6 @@ class LivePlaylist:
         for slot in self.slots:
             if name in (slot.name, slot.init_name):
                 data = b"".join(slot.segment.chunks)
-                at = slot.segment.header.init_bytes
-                return data[at:] if name == slot.name else data[:at]
+                init_bytes = slot.segment.header.init_bytes
+                return data[init_bytes:] if name == slot.name else data[:init_bytes]
         return None

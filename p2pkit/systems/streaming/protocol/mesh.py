@@ -46,7 +46,7 @@ class Mesh:
             number = segment.number
             if useful := peer.map.mask(number) & ~segment.mask:
                 can_wait = number > playback.playhead or playback.buffer_s > URGENT_S
-                masks = [one.map.mask(number) for one in self.peers.values()]
+                masks = [neighbor.map.mask(number) for neighbor in self.peers.values()]
                 for index in chunk_indices(useful):
                     if (pull := Pull(number, index)) not in self.requests:
                         copies = sum([mask >> index & 1 for mask in masks])
@@ -57,7 +57,7 @@ class Mesh:
     def on_map(self, peer: Peer) -> None:
         """Request chunks from a neighbor until its pipeline is full."""
         if not peer.in_backoff and (pulls := self.wishes(peer)):
-            pending = [one for one, _ in self.requests.values()].count(peer)
+            pending = [holder for holder, _ in self.requests.values()].count(peer)
             for pull in pulls[: max(0, PIPELINE_DEPTH + peer.credit - pending)]:
                 self.requests[pull] = peer, self.ctx.now()
                 self.relay.pull(peer, pull)

@@ -73,8 +73,8 @@ class BufferMap(Message, frozen=True):
     branches: Branches | None = None
 
     def mask(self, number: int) -> int:
-        at = number - self.first
-        return self.masks[at] if 0 <= at < len(self.masks) else 0
+        index = number - self.first
+        return self.masks[index] if 0 <= index < len(self.masks) else 0
 
     def lacking(self, number: int) -> int:
         return FULL_MASK & ~self.mask(number) if number >= self.needed else 0

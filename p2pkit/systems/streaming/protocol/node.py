@@ -227,7 +227,7 @@ class Relay:
         """Return how many copies of the stream our upload can carry."""
         if self.config.upload is None:
             return DEFAULT_CAPACITY
-        headers = [one.header for one in self.buffer.values()]
+        headers = [segment.header for segment in self.buffer.values()]
         seconds = sum(header.duration_s for header in headers)
         return (
             self.uplink.rate * seconds / max(1, sum(header.size for header in headers))

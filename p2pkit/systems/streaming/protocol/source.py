@@ -60,15 +60,15 @@ class MeshSource(Mesh):
         offers = self.offers[number]
         bit = 1 << index
         lacking = [peer.address for peer in peers if peer.map.lacking(number) & bit]
-        if fit := [one for one in lacking if not offers.get(one, 0) & bit]:
+        if fit := [address for address in lacking if not offers.get(address, 0) & bit]:
             self.ctx.rng.shuffle(fit)
-            chosen = min(fit, key=lambda one: offers.get(one, 0).bit_count())
+            chosen = min(fit, key=lambda address: offers.get(address, 0).bit_count())
             offers[chosen] = offers.get(chosen, 0) | bit
             self.offered_s.put((number, index), self.ctx.now())
 
     def map_for(self, peer: Address, ours: m.BufferMap) -> m.BufferMap:
         window = self.relay.buffer.window
-        masks = tuple(self.offers.get(one, {}).get(peer, 0) for one in window)
+        masks = tuple(self.offers.get(number, {}).get(peer, 0) for number in window)
         return m.BufferMap(ours.first, masks, ours.needed)
 
 
@@ -82,15 +82,21 @@ class TreeSource(Trees):
     def on_round(self) -> None:
         """Spread the stripes evenly over the neighbors, and push their chunks."""
         self._drop_idle_heads()
-        fit = [x for x, peer in self.peers.items() if not peer.in_backoff] or self.peers
+        fit = [
+            address for address, peer in self.peers.items() if not peer.in_backoff
+        ] or self.peers
         load = self._stripe_count
         for stripe, heads in enumerate(self.heads):
             least = min(map(load, fit), default=0)
-            for one in [x for x in heads if x not in fit or load(x) > least + 1]:
-                del heads[one]
-            others = sorted((one for one in fit if one not in heads), key=load)
-            for one in others[: self.relay.copies(stripe) - len(heads)]:
-                heads[one] = self.relay.ctx.now()
+            for address in [
+                head for head in heads if head not in fit or load(head) > least + 1
+            ]:
+                del heads[address]
+            others = sorted(
+                (address for address in fit if address not in heads), key=load
+            )
+            for address in others[: self.relay.copies(stripe) - len(heads)]:
+                heads[address] = self.relay.ctx.now()
         for peer in self.peers.values():
             self.on_map(peer)
 
@@ -103,16 +109,20 @@ class TreeSource(Trees):
             segment.number for segment in segments if segment.announced_s < long_ago_s
         ]
         for stripe, heads in enumerate(self.heads if old else ()):
-            others = [peer for one, peer in self.peers.items() if one not in heads]
-            if others and all(x.map.lacking(old[-1]) >> stripe & 1 for x in others):
-                for one, since_s in heads.items():
-                    if since_s < long_ago_s and one in self.peers:
-                        self.peers[one].back_off(BACKOFF_FACTOR * patience_s)
+            others = [
+                peer for address, peer in self.peers.items() if address not in heads
+            ]
+            if others and all(
+                other.map.lacking(old[-1]) >> stripe & 1 for other in others
+            ):
+                for address, since_s in heads.items():
+                    if since_s < long_ago_s and address in self.peers:
+                        self.peers[address].back_off(BACKOFF_FACTOR * patience_s)
 
     def _stripe_count(self, peer: Address) -> int:
         return sum(peer in heads for heads in self.heads)
 
     def map_for(self, peer: Address, ours: m.BufferMap) -> m.BufferMap:
-        routes = tuple((self.name,) if peer in head else () for head in self.heads)
+        routes = tuple((self.name,) if peer in heads else () for heads in self.heads)
         branches = m.Branches(routes, 0, 0, 0)
         return m.BufferMap(ours.first, ours.masks, ours.needed, branches)

@@ -93,9 +93,13 @@ class Trees:
         due = self.relay.buffer.get(self.relay.playback.playhead)
         if due and due.announced_s < long_ago_s:
             for index in chunk_indices(messages.FULL_MASK & ~due.mask):
-                one = self.parents[index % self.stripes]
-                if one and one.received_s < long_ago_s and one.has(due.number, index):
-                    one.back_off(BACKOFF_FACTOR * patience_s)
+                parent = self.parents[index % self.stripes]
+                if (
+                    parent
+                    and parent.received_s < long_ago_s
+                    and parent.has(due.number, index)
+                ):
+                    parent.back_off(BACKOFF_FACTOR * patience_s)
 
     def on_chunk(self, peer: Peer, segment: Segment, index: int) -> None:
         for child in self.peers.values():
@@ -120,6 +124,8 @@ class Trees:
 
     def map_for(self, peer: Address, ours: messages.BufferMap) -> messages.BufferMap:
         parents = enumerate(self.parents)
-        wanted = sum(1 << i for i, one in parents if one and one.address == peer)
+        wanted = sum(
+            1 << i for i, parent in parents if parent and parent.address == peer
+        )
         branches = messages.Branches(self.routes, self.children, self.slots, wanted)
         return messages.BufferMap(ours.first, ours.masks, ours.needed, branches)

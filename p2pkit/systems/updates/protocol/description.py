@@ -52,7 +52,9 @@ def release(node: Actor, name: str = "tool.whl") -> Script:
     version = yield node.release(SECRET)
 
     def reached() -> set[str]:
-        return {node.name} | {x for x, one in stage.events(Fetched) if one.name == name}
+        return {node.name} | {
+            receiver for receiver, event in stage.events(Fetched) if event.name == name
+        }
 
     summary = yield from await_spread(stage, f"version {version}", reached)
     return f"{node} released {name}: {summary}."
@@ -81,8 +83,12 @@ def _look(node: Updates) -> Look:
 
 
 def _combine(overview: Overview) -> dict[str, Look]:
-    newest = max(1, *(one.data or 0 for one in overview.looks.values()))
-    fetched = {x.node: x.event for x in overview.records if type(x.event) is Fetched}
+    newest = max(1, *(look.data or 0 for look in overview.looks.values()))
+    fetched = {
+        record.node: record.event
+        for record in overview.records
+        if type(record.event) is Fetched
+    }
     looks = {}
     for name, look in overview.looks.items():
         if look.data != newest:
@@ -90,7 +96,7 @@ def _combine(overview: Overview) -> dict[str, Look]:
         elif look.color == CURRENT and name in fetched:
             first = fetched[name].senders[:1]
             looks[name] = look._replace(
-                trails=[Trail((x, name), "", FIRST) for x in first]
+                trails=[Trail((sender, name), "", FIRST) for sender in first]
             )
     return looks
 
@@ -98,8 +104,8 @@ def _combine(overview: Overview) -> dict[str, Look]:
 def _tables(node: Updates) -> Iterator[PanelTable]:
     depot = node.spreading
     rows = (
-        (name, one.size, f"{len(depot.held(one.id))} of {len(one.blocks)}")
-        for name, one in depot.trust.files.items()
+        (name, entry.size, f"{len(depot.held(entry.id))} of {len(entry.blocks)}")
+        for name, entry in depot.trust.files.items()
     )
     title = f"Packages of version {depot.trust.version}"
     yield PanelTable(title, ("name", "bytes", "blocks held"), rows)

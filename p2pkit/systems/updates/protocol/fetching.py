@@ -97,9 +97,9 @@ class Download:
     def _request_blocks(self, peers: list[Address]) -> None:
         """Request from each idle peer its rarest block that is not in flight."""
         lately_s = self.ctx.now() - self.repo.config.patience_s
-        for peer in [one for one in peers if one not in self.pending]:
+        for peer in [peer for peer in peers if peer not in self.pending]:
             coming = {index for index, at_s in self.pending.values() if at_s > lately_s}
-            free = (one for one in self.offers[peer] if one not in coming)
+            free = (index for index in self.offers[peer] if index not in coming)
             if some := list(islice(free, RAREST_SAMPLE)):
                 index = min(some, key=self._rarity)
                 self.pending[peer] = index, self.ctx.now()

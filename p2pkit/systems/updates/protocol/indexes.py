@@ -36,8 +36,8 @@ def project_of(file: str) -> str:
     >>> project_of("My_Tool-1.0-py3-none-any.whl"), project_of("my-tool-1.0.tar.gz")
     ('my-tool', 'my-tool')
     """
-    found = _DISTRIBUTION_NAME.fullmatch(file)
-    return normalize_name(found[1] or found[2]) if found else ""
+    match = _DISTRIBUTION_NAME.fullmatch(file)
+    return normalize_name(match[1] or match[2]) if match else ""
 
 
 def negotiate(accept: str) -> str:

@@ -70,9 +70,11 @@ class Directory:
         """Expire old sharers, and send the remaining ones to `peers`."""
         now_s = self.ctx.now()
         ttl_s = EXPIRY_SHUFFLES * self.config.shuffle_s
-        self.seen_s = {x: t for x, t in self.seen_s.items() if now_s - t < ttl_s}
+        self.seen_s = {
+            sharer: at_s for sharer, at_s in self.seen_s.items() if now_s - at_s < ttl_s
+        }
         self.absent &= self.seen_s.keys()
-        ages = tuple((one, now_s - at_s) for one, at_s in self.seen_s.items())
+        ages = tuple((sharer, now_s - at_s) for sharer, at_s in self.seen_s.items())
         if ages or self.shared:
             for peer in peers:
                 self.repo.send(peer, m.Sharers(ages, bool(self.shared)))
@@ -80,24 +82,26 @@ class Directory:
     def on_sharers(self, peer: Address, message: m.Sharers) -> None:
         known = len(self.seen_s)
         ttl_s = EXPIRY_SHUFFLES * self.config.shuffle_s
-        for one, age_s in (*message.ages, *[(peer, 0.0)] * message.me_too):
+        for sharer, age_s in (*message.ages, *[(peer, 0.0)] * message.me_too):
             # Ignore stale entries for unknown sharers, or they would circulate again.
             may_enter = len(self.seen_s) < m.MAX_SHARERS and age_s < ttl_s / 2
-            if one != self.ctx.me.address and (one in self.seen_s or may_enter):
-                if self._refresh and one not in self.seen_s:
-                    self._request_catalog(one)
+            if sharer != self.ctx.me.address and (sharer in self.seen_s or may_enter):
+                if self._refresh and sharer not in self.seen_s:
+                    self._request_catalog(sharer)
                 at_s = self.ctx.now() - age_s
-                self.seen_s[one] = max(at_s, self.seen_s.get(one, -inf))
+                self.seen_s[sharer] = max(at_s, self.seen_s.get(sharer, -inf))
         if len(self.seen_s) > known:
-            self.send_sharers(one for one in self.repo.node.views.active if one != peer)
+            self.send_sharers(
+                neighbor for neighbor in self.repo.node.views.active if neighbor != peer
+            )
 
     def refresh(self) -> Operation[list[str]]:
         """Fetch peers' catalogs, then resolve each file name by majority vote."""
         if self._refresh is not None:
             return self._refresh
         operation = self._refresh = Operation[list[str]]("refresh")
-        for one in self.repo.known_peers():
-            self._request_catalog(one)
+        for peer in self.repo.known_peers():
+            self._request_catalog(peer)
         timer = self.ctx.after(self.config.patience_s, self._count_votes)
         operation.then(lambda _: timer.cancel())
         self._mark_done(self.ctx.me.address)
@@ -143,7 +147,9 @@ class Directory:
         self._awaited.clear()
         me = self.ctx.me.address
         trust = self.repo.trust
-        listed = {peer: one.entries or () for peer, one in self.catalogs.items()}
+        listed = {
+            peer: catalog.entries or () for peer, catalog in self.catalogs.items()
+        }
         trust.count_votes(listed | {me: self.shared}, {me, *self.seen_s} - self.absent)
         if operation is not None:
             operation.finish(sorted(trust.files))
@@ -180,12 +186,12 @@ class Repository:
         if len(encode(entries)) > m.MAX_CATALOG_BYTES:
             reason = f"{len(entries)} files are too many to list in 1 MiB: share fewer"
             raise LocalProtocolError(reason)
-        for one in self.directory.shared:
-            self.stored.pop(one.id, None)
-        for one in entries:
-            self.stored[one.id] = one, set(range(len(one.blocks)))
-            if one.id in self.downloads:
-                self.downloads[one.id].operation.finish(one.size)
+        for entry in self.directory.shared:
+            self.stored.pop(entry.id, None)
+        for entry in entries:
+            self.stored[entry.id] = entry, set(range(len(entry.blocks)))
+            if entry.id in self.downloads:
+                self.downloads[entry.id].operation.finish(entry.size)
         self.directory.shared = entries
         self.directory.send_sharers(self.node.views.active)
 
@@ -290,9 +296,9 @@ class Repository:
 
     def _evict(self) -> None:
         followed = self.trust.files.values() if self.config.follow else ()
-        pinned = {one.id for one in (*self.directory.shared, *followed)}
+        pinned = {entry.id for entry in (*self.directory.shared, *followed)}
         cached = [entry for entry, _ in self.stored.values() if entry.id not in pinned]
-        over = sum(one.size for one in cached) - self.config.cache_bytes
+        over = sum(entry.size for entry in cached) - self.config.cache_bytes
         for entry in cached:
             if over > 0 and entry.id not in self.downloads:
                 over -= entry.size
@@ -317,11 +323,11 @@ class Updates(HyParView):
             raise LocalProtocolError(reason)
         depot = self.spreading
         size = m.block_bytes(len(data))
-        blocks = [data[at : at + size] for at in range(0, len(data), size)]
+        blocks = [data[start : start + size] for start in range(0, len(data), size)]
         entry = Entry.of(name, blocks)
         before = depot.directory.shared
-        depot.offer((*(one for one in before if one.name != name), entry))
-        for replaced in (one for one in before if one.name == name):
+        depot.offer((*(shared for shared in before if shared.name != name), entry))
+        for replaced in (shared for shared in before if shared.name == name):
             depot.store.remove(replaced)
         for index, block in enumerate(blocks):
             depot.store.write(entry, index, block)
@@ -377,7 +383,7 @@ class Updates(HyParView):
         """Run periodic maintenance."""
         linked = list(self.links)
         super().look_after()
-        for closed in (one for one in linked if one not in self.links):
+        for closed in (peer for peer in linked if peer not in self.links):
             self.spreading.on_down(closed)
         self.spreading.directory.send_sharers(self.views.active)
         self.spreading.follow()

@@ -83,7 +83,7 @@ class Trust:
         """Pick each file's hash by majority vote, unless signed; report dissenters."""
         votes: dict[str, dict[Entry, list[Address]]] = defaultdict(dict)
         for peer, entries in catalogs.items():
-            for entry in {one.name: one for one in entries}.values():
+            for entry in {entry.name: entry for entry in entries}.values():
                 votes[entry.name].setdefault(entry, []).append(peer)
         if not self.key:
             self.files = {}
@@ -93,7 +93,7 @@ class Trust:
         for name, sides in votes.items():
             for entry, peers in sides.items():
                 if entry.sha256 != self.files.get(name, entry).sha256:
-                    self._report_liars([one for one in peers if one in alive], entry)
+                    self._report_liars([peer for peer in peers if peer in alive], entry)
 
     def _elect(
         self, name: str, sides: dict[Entry, list[Address]], alive: Container[Address]
@@ -101,7 +101,7 @@ class Trust:
         """Pick the entry with most votes; departed peers count, but lose a tie."""
 
         def weight(entry: Entry) -> tuple[int, int]:
-            return len(sides[entry]), sum(one in alive for one in sides[entry])
+            return len(sides[entry]), sum(peer in alive for peer in sides[entry])
 
         best, *others = sorted(sides, key=weight, reverse=True)
         if others and weight(others[0]) == weight(best):

@@ -40,7 +40,7 @@ class Connection:
         self.peer_id = ""  # known when all layers are up
         self._security = multistream.Negotiation(
             [multistream.NOISE],
-            lambda said: ctx.send(remote, multistream.Select(said)),
+            lambda line: ctx.send(remote, multistream.Select(line)),
             proposes=is_dialer,
         )
         self._handshake = Handshake(identity, ctx.rng, is_dialer=is_dialer)
@@ -93,7 +93,7 @@ class Connection:
             self._sending, self._receiving = self._handshake.split()
             self._muxer = multistream.Negotiation(
                 [YAMUX],
-                lambda said: self._encrypt(multistream.encode_line(said)),
+                lambda line: self._encrypt(multistream.encode_line(line)),
                 proposes=self.is_dialer,
             )
 
@@ -107,11 +107,12 @@ class Connection:
             self.peer_id = self._handshake.peer_id
             self._open([IDENTIFY])
         updated = self._yamux.read(self._plain)
-        messages = [one for stream in updated for one in self._on_stream(stream)]
+        messages = [
+            message for stream in updated for message in self._on_stream(stream)
+        ]
         self._flush()
         held = sum(
-            len(negotiation.inbox) + len(negotiation.outbox)
-            for negotiation in self._negotiations
+            len(stream.inbox) + len(stream.outbox) for stream in self._negotiations
         )
         if held > MAX_BUFFER_BYTES:
             raise RemoteProtocolError("too much buffered data")
@@ -141,7 +142,7 @@ class Connection:
         return encoding.protobuf(
             (1, self._handshake.identity.public),
             (2, pack_address(self.ctx.me.address)),
-            *((3, one.encode()) for one in (*self.protocols, IDENTIFY, PING)),
+            *((3, protocol.encode()) for protocol in (*self.protocols, IDENTIFY, PING)),
             (4, pack_address(self.remote)),
             (5, b"ipfs/0.1.0"),
             (6, b"p2pkit"),
@@ -163,7 +164,7 @@ class Connection:
     ) -> None:
         self._negotiations[stream] = multistream.Negotiation(
             protocols,
-            lambda said: stream.outbox.extend(multistream.encode_line(said)),
+            lambda line: stream.outbox.extend(multistream.encode_line(line)),
             proposes=proposes,
         )
 

@@ -85,22 +85,22 @@ class Fields:
     def __init__(self, data: bytes) -> None:
         self._numbers: dict[int, list[int]] = {}
         self._blobs: dict[int, list[bytes]] = {}
-        at = 0
-        while at < len(data):
-            key, at = read_varint(data, at)
+        offset = 0
+        while offset < len(data):
+            key, offset = read_varint(data, offset)
             field, kind = divmod(key, 8)
             if kind == VARINT:
-                number, at = read_varint(data, at)
+                number, offset = read_varint(data, offset)
                 self._numbers.setdefault(field, []).append(number)
             elif kind == BYTES:
-                length, start = read_varint(data, at)
-                at = start + length
-                self._blobs.setdefault(field, []).append(data[start:at])
+                length, start = read_varint(data, offset)
+                offset = start + length
+                self._blobs.setdefault(field, []).append(data[start:offset])
             elif kind in (FIXED_32, FIXED_64):
-                at += 4 if kind == FIXED_32 else 8
+                offset += 4 if kind == FIXED_32 else 8
             else:
                 raise RemoteProtocolError("not protobuf")
-        if at > len(data):
+        if offset > len(data):
             raise RemoteProtocolError("truncated protobuf")
 
     def number(self, field: int) -> int:
@@ -114,13 +114,13 @@ class Fields:
 
     def numbers(self, field: int) -> list[int]:
         """Return the values of a repeated varint field, packed or not."""
-        found = list(self._numbers.get(field, ()))
+        numbers = list(self._numbers.get(field, ()))
         packed = b"".join(self.blobs(field))
-        at = 0
-        while at < len(packed):
-            number, at = read_varint(packed, at)
-            found.append(number)
-        return found
+        offset = 0
+        while offset < len(packed):
+            number, offset = read_varint(packed, offset)
+            numbers.append(number)
+        return numbers
 
 
 def to_base58(data: bytes) -> str:

@@ -54,7 +54,7 @@ class Host:
             for connection in self._connections.values()
             if connection.peer_id
         )
-        return {one.peer_id for one in known if one.is_receiving}
+        return {connection.peer_id for connection in known if connection.is_receiving}
 
     def on_connected(self, remote: Address) -> None:
         is_dialer = remote in self._dials

@@ -110,14 +110,14 @@ class Multiaddress(NamedTuple):
         """Parse ``/ip4/HOST/tcp/PORT/p2p/ID`` or ``HOST:PORT``."""
         if "/" not in text:
             return cls(parse_address(text.strip()))
-        if not (found := _MULTIADDRESS.fullmatch(text.strip())):
+        if not (match := _MULTIADDRESS.fullmatch(text.strip())):
             reason = (
                 f"{brief(text)} cannot be dialed: give the peer's plain TCP address, "
                 "such as /ip4/127.0.0.1/tcp/4001/p2p/12D3Koo..."
             )
             raise LocalProtocolError(reason)
-        host = f"[{found[1]}]" if ":" in found[1] else found[1]
-        return cls(parse_address(f"{host}:{found[2]}"), read_peer_id(found[3] or ""))
+        host = f"[{match[1]}]" if ":" in match[1] else match[1]
+        return cls(parse_address(f"{host}:{match[2]}"), read_peer_id(match[3] or ""))
 
     def __str__(self) -> str:
         host, port = self.address

@@ -109,15 +109,15 @@ class Libp2pFraming(Framing):
         return type(self)()
 
     def split(self, buffer: bytearray) -> list[bytes]:
-        found: list[bytes] = []
+        frames: list[bytes] = []
         while len(buffer) >= 2:
             if self._length_bytes == 1 and buffer[1] not in b"/n":
                 raise RemoteProtocolError("not multistream")
             end = self._length_bytes + int.from_bytes(buffer[: self._length_bytes])
             if end > len(buffer):
                 break
-            found.append(bytes(buffer[:end]))
+            frames.append(bytes(buffer[:end]))
             del buffer[:end]
-            if self._length_bytes == 1 and found[-1] == encode_line(NOISE):
+            if self._length_bytes == 1 and frames[-1] == encode_line(NOISE):
                 self._length_bytes = 2
-        return found
+        return frames
