@@ -197,8 +197,8 @@ def steady_interest(
     return mean(ratios)
 
 
-def _interest_ratios(seen: Sequence[dict[str, Any]]) -> Iterator[float]:
+def _interest_ratios(states: Sequence[dict[str, Any]]) -> Iterator[float]:
     """Yield for each leecher the share of the others that have a piece it lacks."""
-    for state in seen:
+    for state in states:
         if state["leechers"] and state["pieces"] < state["count"]:
             yield state["interesting"] / state["leechers"]

@@ -87,25 +87,29 @@ def read_jobs(path: Path) -> Jobs:
         source = decode_source(data.decode("utf-16").encode() if is_wide else data)
         with redirect_stdout(sys.stderr):  # stdout is for lines of JSON
             exec(compile(source, path, "exec", dont_inherit=True), names)
-            given = names.get("inputs", names.get("INPUTS"))
-            made = given() if callable(given) else given
-            inputs = list(made) if isinstance(made, Iterable) else None
+            declared = names.get("inputs", names.get("INPUTS"))
+            produced = declared() if callable(declared) else declared
+            inputs = list(produced) if isinstance(produced, Iterable) else None
     except (Exception, SystemExit) as error:
         crash = Crashed.of(error)
         reason = f"{path} cannot be run: {crash.error} {crash.where}"
         raise LocalProtocolError(reason) from error
-    found = [one for one in ("job", "function") if callable(names.get(one))][:1] or [
+    matches = [key for key in ("job", "function") if callable(names.get(key))][:1] or [
         name
-        for name, one in names.items()
-        if inspect.isfunction(one) and one.__globals__ is names and one is not given
+        for name, value in names.items()
+        if inspect.isfunction(value)
+        and value.__globals__ is names
+        and value is not declared
     ]
-    if len(found) != 1 or inputs is None:
+    if len(matches) != 1 or inputs is None:
         reason = f"{path} must define a function `job(x)` and a list `inputs` for it"
         raise LocalProtocolError(reason)
     files = service.encode_inputs(inputs)
     # Sorted, because the inputs may be a set, whose order differs between runs.
     digest = sha256(b"\0".join([source.encode(), *sorted(files)])).hexdigest()
-    return Jobs(f"jobs{digest[:8]}", service.program_of_source(source, found[0]), files)
+    return Jobs(
+        f"jobs{digest[:8]}", service.program_of_source(source, matches[0]), files
+    )
 
 
 def _report_results(node: NetNode, folder: Path, current: str) -> None:

@@ -37,7 +37,7 @@ def subsidy(height: int, halving_blocks: int) -> int:
 def height_push(height: int) -> bytes:
     """Return the height prefix of a coinbase script, which makes its txid unique.
 
-    >>> [height_push(one).hex() for one in (1, 16, 17, 128)]
+    >>> [height_push(height).hex() for height in (1, 16, 17, 128)]
     ['51', '60', '0111', '028000']
     """
     if height <= 16:

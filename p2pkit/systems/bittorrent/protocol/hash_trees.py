@@ -40,7 +40,7 @@ def levels(hashes: Sequence[bytes], height: int, below: int = 0) -> list[list[by
 
     Examples
     --------
-    >>> [len(one) for one in levels([b"a" * 32] * 5, height=3)]
+    >>> [len(row) for row in levels([b"a" * 32] * 5, height=3)]
     [8, 4, 2, 1]
     """
     blank = bytes(HASH_BYTES)
@@ -68,11 +68,11 @@ def split(hashes: bytes) -> list[bytes]:
     ]
 
 
-def leaves(read: Read, at: int, size: int) -> list[bytes]:
+def leaves(read: Read, offset: int, size: int) -> list[bytes]:
     """Return the hash of each block in a byte range of the content."""
     return [
-        sha256(read(begin, min(LEAF_BYTES, at + size - begin))).digest()
-        for begin in range(at, at + size, LEAF_BYTES)
+        sha256(read(begin, min(LEAF_BYTES, offset + size - begin))).digest()
+        for begin in range(offset, offset + size, LEAF_BYTES)
     ]
 
 
@@ -162,12 +162,14 @@ class Tree(Struct, frozen=True):
         return b"".join(hashes)
 
 
-def build_tree(read: Read, at: int, length: int, piece_length: int) -> Tree:
-    """Compute the tree of a file whose content starts at offset `at`."""
-    bare = Tree(b"", length, at // piece_length, piece_length)
+def build_tree(read: Read, offset: int, length: int, piece_length: int) -> Tree:
+    """Compute the tree of a file whose content starts at `offset`."""
+    bare = Tree(b"", length, offset // piece_length, piece_length)
     layer = b"".join(
         levels(leaves(read, begin, bare.piece_size(index)), bare.height)[-1][0]
-        for index, begin in enumerate(range(at, at + length, piece_length), bare.first)
+        for index, begin in enumerate(
+            range(offset, offset + length, piece_length), bare.first
+        )
     )
     root = levels_above_pieces(layer, bare.height)[-1][0]
     return Tree(root, length, bare.first, piece_length, layer)

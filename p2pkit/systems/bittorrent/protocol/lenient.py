@@ -41,25 +41,25 @@ def spans(data: bytes) -> dict[bytes, bytes]:
     return raw_values
 
 
-def value_at(data: bytes, at: int, depth: int = 0) -> tuple[Any, int]:
+def value_at(data: bytes, offset: int, depth: int = 0) -> tuple[Any, int]:
     """Return the value that begins at an offset, and the offset after it."""
-    kind = data[at : at + 1]
+    kind = data[offset : offset + 1]
     if kind in (b"l", b"d") and depth < MAX_DEPTH:
         items = []
-        at = at + 1
-        while data[at : at + 1] != b"e":
-            item, at = value_at(data, at, depth + 1)
+        offset = offset + 1
+        while data[offset : offset + 1] != b"e":
+            item, offset = value_at(data, offset, depth + 1)
             items.append(item)
         if kind == b"l":
-            return items, at + 1
+            return items, offset + 1
         if len(items) % 2 == 0 and all(type(key) is bytes for key in items[::2]):
             dictionary: dict[bytes, Any] = {}
             for key, value in zip(items[::2], items[1::2], strict=True):
                 dictionary.setdefault(key, value)
-            return dictionary, at + 1
-    elif number := INTEGER.match(data, at):
+            return dictionary, offset + 1
+    elif number := INTEGER.match(data, offset):
         return int(number[1]), number.end()
-    elif (length := LENGTH.match(data, at)) and (
+    elif (length := LENGTH.match(data, offset)) and (
         end := length.end() + int(length[1])
     ) <= len(data):
         return data[length.end() : end], end

@@ -108,11 +108,11 @@ class MemoryStore:
         self.content[at : at + len(data)] = data
 
 
-def piece_hash(read: Read, at: int, size: int) -> bytes:
+def piece_hash(read: Read, offset: int, size: int) -> bytes:
     """Return the SHA-1 of a byte range of the content."""
     hashed = sha1()
-    for begin in range(at, at + size, HASH_CHUNK_BYTES):
-        hashed.update(read(begin, min(HASH_CHUNK_BYTES, at + size - begin)))
+    for begin in range(offset, offset + size, HASH_CHUNK_BYTES):
+        hashed.update(read(begin, min(HASH_CHUNK_BYTES, offset + size - begin)))
     return hashed.digest()
 
 

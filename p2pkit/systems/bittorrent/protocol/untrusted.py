@@ -309,13 +309,13 @@ def truncate_name(name: str, size: int = SHORTENED_BYTES) -> str:
     return name.encode()[: size - len(suffix.encode())].decode(errors="ignore") + suffix
 
 
-def _attributes(one: dict[bytes, Any]) -> bytes:
-    attributes = one.get(b"attr")
+def _attributes(file_entry: dict[bytes, Any]) -> bytes:
+    attributes = file_entry.get(b"attr")
     return attributes if isinstance(attributes, bytes) else b""
 
 
-def _length(one: dict[bytes, Any]) -> int:
-    length = one.get(b"length")
+def _length(file_entry: dict[bytes, Any]) -> int:
+    length = file_entry.get(b"length")
     if type(length) is not int or length < 0:
         _refuse("one of its files has no length")
     return length

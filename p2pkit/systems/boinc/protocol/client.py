@@ -47,9 +47,9 @@ class Client:
         self.ctx.after(JOIN_TIMEOUT_S, partial(operation.fail, error))
         return operation
 
-    def attach(self, at: Attachment) -> None:
-        self._session = Session(self.ctx, self.tasks, at.project)
-        self.volunteer = Volunteer(self.ctx, self._session, self.machine, at)
+    def attach(self, attachment: Attachment) -> None:
+        self._session = Session(self.ctx, self.tasks, attachment.project)
+        self.volunteer = Volunteer(self.ctx, self._session, self.machine, attachment)
         self._session.run(partial(self.volunteer.work, self._joined))
 
     def redirect(self) -> Response:

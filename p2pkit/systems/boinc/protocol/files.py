@@ -124,11 +124,13 @@ class Files:
             self._append(task, offset, data, size, text(xml, "md5_cksum"))
         return element("data_server_reply", status=0)
 
-    def _append(self, task: Task, at: int, data: bytes, size: int, md5: str) -> None:
-        if not 0 <= at <= len(task.output):
-            why = f"{task.name} goes on at byte {len(task.output)}, not at {at}"
+    def _append(
+        self, task: Task, offset: int, data: bytes, size: int, md5: str
+    ) -> None:
+        if not 0 <= offset <= len(task.output):
+            why = f"{task.name} goes on at byte {len(task.output)}, not at {offset}"
             raise Refusal("upload out of order", why)
-        task.output = task.output[:at] + data
+        task.output = task.output[:offset] + data
         self.db.put(self.db.units[task.unit])
         if len(task.output) == size and md5 not in ("", checksum(task.output)):
             task.output = b""

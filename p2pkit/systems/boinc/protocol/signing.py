@@ -29,7 +29,7 @@ class SigningKey:
     --------
     >>> key = SigningKey(b"secret")
     >>> signature = key.sign(b"program")
-    >>> [verify(key.public, signature, one) for one in (b"program", b"progrom")]
+    >>> [verify(key.public, signature, data) for data in (b"program", b"progrom")]
     [True, False]
     """
 

@@ -36,12 +36,12 @@ class Volunteer:
     """A client that works for one project; it talks to it through `session`."""
 
     def __init__(
-        self, ctx: Context, session: Session, machine: Machine, at: Attachment
+        self, ctx: Context, session: Session, machine: Machine, attachment: Attachment
     ) -> None:
         self.ctx = ctx
         self.session = session
         self.machine = machine
-        self.attachment = at
+        self.attachment = attachment
         self.task = ""  # name of the running task
         self._program = b""  # the latest program with a valid signature
 

@@ -361,24 +361,24 @@ class Member(Protocol):
         raise NotImplementedError
 
 
-def require_bytes(what: str, given: object, max_bytes: int) -> bytes:
+def require_bytes(what: str, argument: object, max_bytes: int) -> bytes:
     """Return an argument as bytes (text as UTF-8), or raise `LocalProtocolError`."""
-    if isinstance(given, str):
-        given = given.encode(errors="surrogatepass")
-    if not isinstance(given, bytes | bytearray | memoryview):
-        reason = f"{what} is bytes or text, not {brief(given)}"
+    if isinstance(argument, str):
+        argument = argument.encode(errors="surrogatepass")
+    if not isinstance(argument, bytes | bytearray | memoryview):
+        reason = f"{what} is bytes or text, not {brief(argument)}"
         raise LocalProtocolError(reason)
-    data = bytes(given)
+    data = bytes(argument)
     if (size := len(data)) > max_bytes:
         reason = f"{what} has at most {max_bytes:,} bytes, and this one has {size:,}"
         raise LocalProtocolError(reason)
     return data
 
 
-def require_type(given: object, kind: Any, what: str) -> Any:
+def require_type(argument: object, kind: Any, what: str) -> Any:
     """Convert an argument to the wire type `kind`, or raise `LocalProtocolError`."""
     try:
-        return convert(given, kind)
+        return convert(argument, kind)
     except (ValidationError, UnicodeError):
-        reason = f"{brief(given)} is no {what}"
+        reason = f"{brief(argument)} is no {what}"
         raise LocalProtocolError(reason) from None

@@ -35,13 +35,13 @@ def varint(number: int) -> bytes:
     return bytes(out)
 
 
-def read_varint(data: bytes | bytearray, at: int = 0) -> tuple[int, int]:
-    """Decode the varint at offset `at`; return its value and end offset."""
+def read_varint(data: bytes | bytearray, offset: int = 0) -> tuple[int, int]:
+    """Decode the varint at `offset`; return its value and end offset."""
     number = 0
-    for count, byte in enumerate(data[at : at + MAX_VARINT_BYTES]):
+    for count, byte in enumerate(data[offset : offset + MAX_VARINT_BYTES]):
         number |= (byte & 0x7F) << 7 * count
         if byte < 0x80:
-            return number, at + count + 1
+            return number, offset + count + 1
     raise RemoteProtocolError("unterminated varint")
 
 

@@ -79,13 +79,15 @@ class Host:
         if gone.peer_id not in self.peers:
             self.on_down(gone.peer_id)
 
-    def receive(self, remote: Address, said: Select | Noise) -> tuple[str, list[bytes]]:
+    def receive(
+        self, remote: Address, message: Select | Noise
+    ) -> tuple[str, list[bytes]]:
         """Return the sender's peer id, if known, and the application messages."""
         if (connection := self._connections.get(remote)) is None:
             return "", []
         was_up = bool(connection.peer_id)
         try:
-            messages = connection.receive(said)
+            messages = connection.receive(message)
             if connection.peer_id and not was_up:
                 self._on_upgraded(connection)
         except RemoteProtocolError as error:

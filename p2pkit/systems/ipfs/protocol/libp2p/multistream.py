@@ -58,16 +58,16 @@ class Negotiation:
     def has_failed(self) -> bool:
         return not self.protocols
 
-    def on_line(self, said: str) -> None:
-        if not self._got_header and said == MULTISTREAM:
+    def on_line(self, line: str) -> None:
+        if not self._got_header and line == MULTISTREAM:
             self._got_header = True
         elif not self._got_header or self.has_failed:
             raise RemoteProtocolError("not multistream")
         elif not self.proposes:
-            self.agreed = said if said in self.protocols else ""
+            self.agreed = line if line in self.protocols else ""
             self.send_line(self.agreed or NOT_AVAILABLE)
-        elif said == self.protocols[0]:
-            self.agreed = said
+        elif line == self.protocols[0]:
+            self.agreed = line
         else:
             del self.protocols[0]
             if self.protocols:
