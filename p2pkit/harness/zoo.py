@@ -98,10 +98,10 @@ def _check_delivery(run: Any, number: bytes) -> Verdict:
     def is_decided(_: Any = None) -> bool:
         nonlocal scanned
         total = trace.let_go + len(trace)
-        for at in range(-min(total - scanned, len(trace)), 0):  # only new records
-            note(trace[at])
+        for index in range(-min(total - scanned, len(trace)), 0):  # only new records
+            note(trace[index])
         scanned = total
-        return bool(twice) or all(number in one for one in received.values())
+        return bool(twice) or all(number in numbers for numbers in received.values())
 
     for record in reversed(list(trace)):
         if remaining.get(record.node):
@@ -112,7 +112,7 @@ def _check_delivery(run: Any, number: bytes) -> Verdict:
     if not twice:  # duplicates may cause an endless flood
         run.advance(1)
         is_decided()
-    reached = {name for name, one in received.items() if number in one}
+    reached = {name for name, numbers in received.items() if number in numbers}
     detail = f"It reached {', '.join(sorted(reached)) or 'no node'}."
     if twice:
         detail = f"A message was delivered twice to {', '.join(sorted(twice))}."
@@ -128,10 +128,12 @@ def _check_views_full(run: Any) -> Verdict:
     def underfilled() -> list[str]:
         views = {node: node.inspect() for node in run.alive}
         lack = [
-            view for view in views if len(views[view]["active"]) < run.config.active
+            node for node in views if len(views[node]["active"]) < run.config.active
         ]
-        not_full = {one.address for one in lack}
-        return [x.name for x in lack if not_full.intersection(views[x]["passive"])]
+        not_full = {node.address for node in lack}
+        return [
+            node.name for node in lack if not_full.intersection(views[node]["passive"])
+        ]
 
     with suppress(RequestTimeout):
         run.wait_until(lambda _: not underfilled(), timeout_s=10 * run.config.shuffle_s)
@@ -147,7 +149,7 @@ def _check_pings(run: Any) -> Verdict:
     pairs = [(a, b) for a in run.alive for b in run.alive if a.name < b.name]
     pings = [(a.name, "ping", (b.address,)) for a, b in pairs]
     got = run.call_many(pings, return_errors=True)
-    right = sum(one == b.id for one, (_, b) in zip(got, pairs, strict=True))
+    right = sum(reply == b.id for reply, (_, b) in zip(got, pairs, strict=True))
     return Verdict("all pairs of nodes can ping", right, len(pairs))
 
 
@@ -157,7 +159,7 @@ def _check_last_write(run: Any) -> Verdict:
     latest_s = max((write.began_s for write in writes), default=0.0)
     last = [write.args[1:] for write in writes if write.ended_s >= latest_s]
     held = [node.get(b"key") for node in run.alive]
-    right = sum(one in (last or [()]) for one in held)
+    right = sum(value in (last or [()]) for value in held)
     detail = f"The nodes hold {held}, and the last write was {last}."
     return Verdict("all nodes hold the last write", right, len(held), detail)
 
@@ -166,22 +168,27 @@ def _check_membership(run: Any) -> Verdict:
     """Check that each member lists exactly the live members as alive."""
     nodes = run.snapshot().alive
     alive = {node.id for node in nodes}
-    seen = [{edge.to.id for edge in node.edges} | {node.id} for node in nodes]
-    right = sum(one == alive for one in seen)
-    return Verdict("every node lists exactly the live members", right, len(seen))
+    views = [{edge.to.id for edge in node.edges} | {node.id} for node in nodes]
+    right = sum(view == alive for view in views)
+    return Verdict("every node lists exactly the live members", right, len(views))
 
 
 def _check_search(run: Any) -> Verdict:
     """Check that searches find a live node's copy, and not a paused node's."""
     paused, owner, *others = reversed(run.alive)
-    for one in (paused, owner):
-        one.share("last song", b"la")
+    for node in (paused, owner):
+        node.share("last song", b"la")
     run.advance(1)
     run.pause(paused.name)
     run.advance(12)
-    found = {x.name: [hit.address for hit in x.search("last", want=9)] for x in others}
+    hits = {
+        node.name: [hit.address for hit in node.search("last", want=9)]
+        for node in others
+    }
     return check_each(
-        "searches find exactly the live copies", found, lambda x: x == [owner.address]
+        "searches find exactly the live copies",
+        hits,
+        lambda addresses: addresses == [owner.address],
     )
 
 
@@ -189,28 +196,32 @@ def _check_file_is_found(run: Any) -> Verdict:
     """Check that every other node finds a file that the last one shares."""
     owner, *others = reversed(run.alive)
     owner.share("last song")
-    found = {x.name: [hit.address for hit in x.search("last")] for x in others}
-    return check_each("searches find the file", found, lambda x: x == [owner.address])
+    hits = {node.name: [hit.address for hit in node.search("last")] for node in others}
+    return check_each(
+        "searches find the file", hits, lambda addresses: addresses == [owner.address]
+    )
 
 
 def _check_mean(run: Any) -> Verdict:
     mean = sum(node.inspect()["own"] for node in run.alive) / len(run.alive)
-    found = {node.name: node.estimate() - mean for node in run.alive}
+    errors = {node.name: node.estimate() - mean for node in run.alive}
     return check_each(
-        "all estimates equal the mean", found, lambda one: abs(one) < 1e-3
+        "all estimates equal the mean", errors, lambda error: abs(error) < 1e-3
     )
 
 
 def _check_sampling(run: Any) -> Verdict:
     """Check that over 20 periods each node samples all live peers and no others."""
-    seen = {node.name: {node.address} for node in run.alive}
+    sampled = {node.name: {node.address} for node in run.alive}
     for _ in range(20):
         run.advance(run.config.period_s)
         for node in run.alive:
-            seen[node.name].update(peer for peer, _ in node.inspect()["view"])
+            sampled[node.name].update(peer for peer, _ in node.inspect()["view"])
     alive = {node.address for node in run.alive}
     return check_each(
-        "views sample exactly the live peers", seen, lambda one: one == alive
+        "views sample exactly the live peers",
+        sampled,
+        lambda addresses: addresses == alive,
     )
 
 
@@ -218,9 +229,11 @@ def _check_rumor(run: Any) -> Verdict:
     """Check that a rumor reaches all nodes and then stops spreading."""
     rumor = run[0].publish(b"last")
     run.advance(60 * run.config.round_s)
-    found = {x.name: (x.knows(rumor), x.inspect()["hot"]) for x in run.alive}
+    states = {
+        node.name: (node.knows(rumor), node.inspect()["hot"]) for node in run.alive
+    }
     claim = "a rumor reaches all nodes and stops"
-    return check_each(claim, found, lambda x: x[0] and not x[1])
+    return check_each(claim, states, lambda state: state[0] and not state[1])
 
 
 def _check_events(run: Any) -> Verdict:
@@ -564,7 +577,9 @@ BUGS: dict[str, dict[str, Removal]] = {
         "detects duplicates": _remember_one_message,
     },
     "push-sum": {
-        "divides by the weight": lambda one: setattr(one, "estimate", lambda: one.sum),
+        "divides by the weight": lambda node: setattr(
+            node, "estimate", lambda: node.sum
+        ),
     },
     "routers": {
         "punches holes": {"traversal": False},

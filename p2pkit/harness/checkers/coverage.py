@@ -35,35 +35,39 @@ class Exposure(NamedTuple):
 
 def effective_faults(faults: Iterable[Step], nodes: int) -> list[Step]:
     """Drop the faults that had no effect, and shorten those that a later one ended."""
-    found = list[Step]()
-    latest = dict[int, int]()  # each node's last outage in `found`
-    for one in faults:
-        fault = FAULTS[one.do]
-        if fault.nodes is None and len(set(one.nodes)) == nodes:
+    effective = list[Step]()
+    latest = dict[int, int]()  # each node's last outage in `effective`
+    for step in faults:
+        fault = FAULTS[step.do]
+        if fault.nodes is None and len(set(step.nodes)) == nodes:
             continue  # no node is on the other side
         if fault.restarts_node or fault.takes_node_down:
-            at = latest.get(one.args[0])
-            if at is not None and (old := found[at]).ends_s > one.at_s:
+            index = latest.get(step.args[0])
+            if index is not None and (old := effective[index]).ends_s > step.at_s:
                 if not fault.ends(FAULTS[old.do]):
                     continue
-                found[at] = replace(old, lasts_s=one.at_s - old.at_s)
+                effective[index] = replace(old, lasts_s=step.at_s - old.at_s)
             elif fault.restarts_node:
                 continue  # the node is running
             if fault.takes_node_down:
-                latest[one.args[0]] = len(found)
-        found.append(one)
-    return found
+                latest[step.args[0]] = len(effective)
+        effective.append(step)
+    return effective
 
 
 def describe_idle(plan: Sequence[Step], due: list[Step], hit: list[Step]) -> list[str]:
-    """Name the planned faults that were `due` but are not among those that `hit`."""
+    """Describe the planned faults in `due` that had no effect: those not in `hit`."""
     if not plan:
         return []
-    planned = {(x.at_s, x.do) for x in plan}
+    planned = {(step.at_s, step.do) for step in plan}
     left = list(due)
-    for one in hit:  # its duration may have been shortened
-        left.remove(next(x for x in left if replace(x, lasts_s=one.lasts_s) == one))
-    return [f"'{x}' had no effect" for x in left if (x.at_s, x.do) in planned]
+    for fault in hit:  # its duration may have been shortened
+        left.remove(
+            next(step for step in left if replace(step, lasts_s=fault.lasts_s) == fault)
+        )
+    return [
+        f"'{step}' had no effect" for step in left if (step.at_s, step.do) in planned
+    ]
 
 
 def aim_names(aims: Iterable[Aim]) -> list[str]:
@@ -94,12 +98,12 @@ def exposure(faults: Sequence[Step], ends_s: float, notes: Iterable[str]) -> Exp
 def describe_limits(runs: Sequence[Exposure], nodes: int, calls: Operations) -> str:
     """Say what some runs did not exercise."""
     spared = [n for n in range(nodes) if all(n not in run.killed for run in runs)]
-    names = ", ".join(f"n{one:02}" for one in spared[:5])
+    names = ", ".join(f"n{node:02}" for node in spared[:5])
     names += f" and {len(spared) - 5:,} more" if spared[5:] else ""
     who = "any node" if len(spared) == nodes else names
     parts = [f"a crash of {who}"] if spared else []
-    outage_s = max(x.outage_s for x in runs)
-    down = max(x.max_down for x in runs)
+    outage_s = max(run.outage_s for run in runs)
+    down = max(run.max_down for run in runs)
     parts += [f"an outage of more than {outage_s:.3g} s" if outage_s else "an outage"]
     parts += [f"{down + 1} nodes down at once"] if 0 < down < nodes else []
     share = calls.ok * 100 // max(1, sum(calls))
@@ -115,10 +119,10 @@ def reached(
     """Return one run's coverage; `hit` lists the targeted faults that fired."""
     run = cluster.run
     sent = simulation_of(run).kinds_sent() if run.is_virtual else cluster.counters.sent
-    found = {("events", type(one.event).__name__) for one in kept(run.trace)}
-    found |= {("messages", name) for name in sent}
-    found |= {("faults", fault.do) for fault in faults}
-    return frozenset(found | {("aims", name) for name in hit})
+    covered = {("events", type(record.event).__name__) for record in kept(run.trace)}
+    covered |= {("messages", name) for name in sent}
+    covered |= {("faults", fault.do) for fault in faults}
+    return frozenset(covered | {("aims", name) for name in hit})
 
 
 def count(
@@ -131,21 +135,24 @@ def count(
     counts.update({("messages", message.__name__): 0 for message in messages})
     counts.update({("aims", name): 0 for name in aim_names(aims)})
     items = sorted(counts.items())
-    found = {x: {name: n for (group, name), n in items if group == x} for x in GROUPS}
-    return {group: some for group, some in found.items() if some}
+    by_group = {
+        wanted: {name: n for (group, name), n in items if group == wanted}
+        for wanted in GROUPS
+    }
+    return {group: some for group, some in by_group.items() if some}
 
 
 def _events_of(protocol: type[Any]) -> set[str]:
     """Return the events that a protocol's module defines or its methods refer to."""
-    found = set()
+    events = set()
     for base in protocol.__mro__:
         if base is Protocol:
             continue
         for method in vars(base).values():
-            for name, one in getattr(method, "__globals__", {}).items():
-                if isinstance(one, type) and issubclass(one, Event):
-                    is_own = one.__module__ == base.__module__
+            for name, candidate in getattr(method, "__globals__", {}).items():
+                if isinstance(candidate, type) and issubclass(candidate, Event):
+                    is_own = candidate.__module__ == base.__module__
                     is_used = is_own or name in method.__code__.co_names
-                    if is_used and not one.__subclasses__():
-                        found.add(one.__name__)
-    return found
+                    if is_used and not candidate.__subclasses__():
+                        events.add(candidate.__name__)
+    return events

@@ -68,18 +68,22 @@ def set_keeps_elements(calls: Sequence[Call], add: str, settled_s: float) -> Ver
         if adds[element].outcome == "failed":
             what = f"A read returned {brief(element)}, whose {add} definitely failed:"
             return violation(claim, 0, 1, what, adds[element], read)
-    due = {x: one for x, one in known.items() if one.began_s < settled_s}
+    due = {
+        element: observation
+        for element, observation in known.items()
+        if observation.began_s < settled_s
+    }
     lost: dict[Hashable, Call] = {}
     for read in _final_reads(calls, settled_s):
         lost = dict.fromkeys(due.keys() - _elements(read), read) | lost
     if lost:
-        missing = [one for one in adds if one in lost]
+        missing = [element for element in adds if element in lost]
         first = missing[0]
         what = (
             f"{len(missing):,} values are missing from a final read: "
             f"{brief(missing)}. The first is {brief(first)}:"
         )
-        proof = {id(x): x for x in (adds[first], due[first], lost[first])}
+        proof = {id(call): call for call in (adds[first], due[first], lost[first])}
         return violation(claim, len(due) - len(lost), len(due), what, *proof.values())
     if gap := _missing_final_read(calls, settled_s):
         return Verdict(claim, 0, 0, gap)
@@ -96,12 +100,14 @@ def stable_latencies_s(calls: Sequence[Call], add: str) -> list[float]:
     reads = successful_calls(calls, "read")
     reads.sort(key=attrgetter("began_s"), reverse=True)
     present = known.keys() & _elements(reads[0]) if reads else set()
-    found = []
+    latencies_s = []
     for read in reads:
         missing = present - _elements(read)
-        found += [max(0.0, read.began_s - known[one].ended_s) for one in missing]
+        latencies_s += [
+            max(0.0, read.began_s - known[element].ended_s) for element in missing
+        ]
         present -= missing
-    return found + [0.0] * len(present)
+    return latencies_s + [0.0] * len(present)
 
 
 def counter_adds_up(calls: Sequence[Call], settled_s: float) -> Verdict:
@@ -111,11 +117,15 @@ def counter_adds_up(calls: Sequence[Call], settled_s: float) -> Verdict:
     whose outcome is unknown.
     """
     claim = "final reads equal the sum of the acknowledged deltas"
-    deltas = [one.args[0] for one in successful_calls(calls, "add")]
-    unknown = [x.args[0] for x in calls if (x.verb, x.outcome) == ("add", "unknown")]
+    deltas = [call.args[0] for call in successful_calls(calls, "add")]
+    unknown = [
+        call.args[0]
+        for call in calls
+        if (call.verb, call.outcome) == ("add", "unknown")
+    ]
     possible = {sum(deltas)}
     for delta in unknown:
-        possible |= {one + delta for one in possible}
+        possible |= {total + delta for total in possible}
     reads = _final_reads(calls, settled_s)
     if wrong := [read for read in reads if read.result not in possible]:
         allowed = f", and the unknown ones allow {brief(sorted(possible))}"
@@ -150,12 +160,14 @@ def _first_observed(calls: Sequence[Call], add: str) -> dict[Hashable, Call]:
 
 
 def _final_reads(calls: Sequence[Call], settled_s: float) -> list[Call]:
-    return [one for one in successful_calls(calls, "read") if one.began_s >= settled_s]
+    return [
+        call for call in successful_calls(calls, "read") if call.began_s >= settled_s
+    ]
 
 
 def _missing_final_read(calls: Sequence[Call], settled_s: float) -> str:
     """Describe a node that answered none of its final reads; "" if all did."""
-    answered = {one.node for one in _final_reads(calls, settled_s)}
+    answered = {call.node for call in _final_reads(calls, settled_s)}
     for call in calls:
         if call.began_s >= settled_s and call.node not in answered:
             return f"A node did not answer its final read: {call}"

@@ -38,22 +38,26 @@ class Failure(NamedTuple):
 def failure_of(error: BaseException, names: Mapping[Address, str]) -> Failure | None:
     """Describe the last statement of the user's own code in an error's traceback."""
     frames = walk_tb(error.__traceback__)
-    own = [x for x in frames if not x[0].f_code.co_filename.startswith(LIBRARY_DIRS)]
+    own = [
+        step
+        for step in frames
+        if not step[0].f_code.co_filename.startswith(LIBRARY_DIRS)
+    ]
     if not own:
         return None
     frame, line = own[-1]
     file = frame.f_code.co_filename
     source, tree = _statement_at(tuple(linecache.getlines(file)), line)
-    found = dict(_variable_values(tree, frame))
+    variables = dict(_variable_values(tree, frame))
     # locals, such as a loop variable, identify the case
     if isinstance(tree, ast.Assert):
-        found |= {
+        variables |= {
             name: value
             for name, value in frame.f_locals.items()
             if isinstance(value, (int, str, tuple)) and name.isidentifier()
         }
-    records = tuple(one for one in found.values() if isinstance(one, Record))
-    texts = ((name, _text(value, names)) for name, value in found.items())
+    records = tuple(value for value in variables.values() if isinstance(value, Record))
+    texts = ((name, _text(value, names)) for name, value in variables.items())
     values = [text for text in texts if not text[1].startswith("<")][:MAX_VALUES]
     place = f"{Path(file).name}, line {line}, in {frame.f_code.co_name}"
     return Failure(place, source, tuple(values), records)
@@ -69,7 +73,7 @@ def _text(value: Any, names: Mapping[Address, str]) -> str:
 @lru_cache(maxsize=16)  # shrinking hits the same failure repeatedly
 def _statement_at(lines: tuple[str, ...], line: int) -> tuple[str, ast.AST]:
     """Return the simple statement at a line, or the condition of a compound one."""
-    found: ast.AST = ast.Pass()
+    statement: ast.AST = ast.Pass()
     source = "".join(lines[line - 1 : line])
     with suppress(SyntaxError, ValueError):  # a notebook cell, or an edited file
         for node in ast.walk(ast.parse("".join(lines))):
@@ -77,15 +81,17 @@ def _statement_at(lines: tuple[str, ...], line: int) -> tuple[str, ast.AST]:
             if isinstance(node, ast.stmt) and part is not None:
                 first, last = part.lineno, part.end_lineno or part.lineno
                 if first <= line <= last:
-                    found, source = part, "".join(lines[first - 1 : last])
-    return dedent(source).rstrip(), found
+                    statement, source = part, "".join(lines[first - 1 : last])
+    return dedent(source).rstrip(), statement
 
 
 def _variable_values(node: ast.AST, frame: FrameType) -> Iterator[tuple[str, Any]]:
     """Yield a statement's variables, and its attribute and index lookups."""
     is_lookup = isinstance(node, (ast.Attribute, ast.Subscript))
     calls = (ast.Call, ast.NamedExpr, ast.Await, ast.Yield)
-    if is_lookup and not any(isinstance(one, calls) for one in ast.walk(node)):
+    if is_lookup and not any(
+        isinstance(descendant, calls) for descendant in ast.walk(node)
+    ):
         with suppress(Exception):  # it may be the very lookup that failed
             text = ast.unparse(node)
             # Not `eval`, after which `p2pkit.aio` would search the whole heap again.

@@ -35,9 +35,9 @@ _SHARED = WeakKeyDictionary[type, str]()
 def class_state(protocol: type) -> dict[str, str]:
     """Return the data in the attributes of the user's classes, as text by name."""
     data = {
-        f"{one.__name__}:{name}": value
-        for one in _user_classes(protocol)
-        for name, value in vars(one).items()
+        f"{cls.__name__}:{name}": value
+        for cls in _user_classes(protocol)
+        for name, value in vars(cls).items()
         if not (name[:2] == "__" or callable(value) or _is_library_object(value))
     }
     attributes = dotted_attributes(SimpleNamespace(**data))
@@ -53,13 +53,13 @@ def _is_library_object(value: Any) -> bool:
 @lru_cache(maxsize=8)
 def _user_classes(protocol: type[Any]) -> list[type[Any]]:
     """Return a protocol's own classes, and those that their methods refer to."""
-    found = list[type[Any]]()
+    classes = list[type[Any]]()
     todo = list(protocol.__mro__)
-    for one in todo:
-        if one in found or one.__module__.partition(".")[0] in IGNORED_PACKAGES:
+    for cls in todo:
+        if cls in classes or cls.__module__.partition(".")[0] in IGNORED_PACKAGES:
             continue
-        found.append(one)
-        functions = filter(inspect.isfunction, vars(one).values())
+        classes.append(cls)
+        functions = filter(inspect.isfunction, vars(cls).values())
         for method in map(inspect.unwrap, functions):
             names = method.__code__.co_names if inspect.isfunction(method) else ()
             used = [method.__globals__.get(name) for name in names]
@@ -69,9 +69,9 @@ def _user_classes(protocol: type[Any]) -> list[type[Any]]:
                 # An installed library may keep caches in its classes.
                 file = getattr(sys.modules.get(helper.__module__), "__file__", None)
                 is_library = (file or "").startswith(LIBRARY_DIRS)
-                if helper.__module__ == one.__module__ or not is_library:
+                if helper.__module__ == cls.__module__ or not is_library:
                     todo += helper.__mro__
-    return found
+    return classes
 
 
 def shared_state(protocol: type[Any], before: dict[str, str]) -> Iterator[Verdict]:
@@ -89,10 +89,10 @@ def shared_state(protocol: type[Any], before: dict[str, str]) -> Iterator[Verdic
 
 @lru_cache(maxsize=16)
 def _has_own_state(protocol: Any) -> bool:
-    members = (x for one in protocol.__mro__ for x in vars(one).values())
+    members = (member for base in protocol.__mro__ for member in vars(base).values())
     methods = filter(inspect.isfunction, members)
-    steps = (x for method in methods for x in dis.get_instructions(method))
-    assigned = (x.argval for x in steps if x.opname == "STORE_ATTR")
+    steps = (step for method in methods for step in dis.get_instructions(method))
+    assigned = (step.argval for step in steps if step.opname == "STORE_ATTR")
     return hasattr(protocol, "state") or "state" in assigned
 
 
@@ -133,13 +133,13 @@ class _WatchedState(str):
 
 def task_errors(trace: Iterable[Record]) -> TaskErrors:
     """Return the expected errors that ended tasks of an asyncio program."""
-    found: TaskErrors = {}
-    for one in kept(trace):
-        event: Any = one.event
+    errors: TaskErrors = {}
+    for record in kept(trace):
+        event: Any = record.event
         if type(event).__name__ == "BackgroundError":
             name = f"{event.error.partition(':')[0]} {event.where}".strip()
-            found.setdefault(name, []).append(one)
-    return found
+            errors.setdefault(name, []).append(record)
+    return errors
 
 
 def dead_tasks(

@@ -83,14 +83,16 @@ def _reveals_state(model: Single, calls: list[Call]) -> bool:
     """Return whether any call's result revealed the state of the checked object."""
     done = [call for call in calls if call.outcome == "ok"]
     if isinstance(model, Register):
-        swaps = (one.result is not None for one in done if one.verb == model.cas)
-        return any(one.verb == model.read for one in done) or any(swaps)
+        swaps = (call.result is not None for call in done if call.verb == model.cas)
+        return any(call.verb == model.read for call in done) or any(swaps)
     reads = model.reads if isinstance(model, Model) else frozenset()
-    succeeded = {one.verb for one in done}
+    succeeded = {call.verb for call in done}
     refused = {call.verb for call in calls} - succeeded
     if refused & reads:
         return bool(succeeded & reads)
-    return any(x.result is not None or not refused or x.verb in reads for x in done)
+    return any(
+        call.result is not None or not refused or call.verb in reads for call in done
+    )
 
 
 def last_write(register: Register | None = None, key: Key = whole) -> Claim:
@@ -120,7 +122,7 @@ def _read_back(run: Any, register: Register) -> bool:
     cut = {register.write: -1, register.cas: -2}  # where the values begin
     written = [call.args[: cut[call.verb]] for call in run.history if call.verb in cut]
     keys = list({args and frozen(args): args for args in written}.values())
-    nodes = [one._index for one in run.alive]
+    nodes = [node._index for node in run.alive]
     reads = [(node, register.read, args) for args in keys for node in nodes]
     try:
         results = run.call_many(reads, return_errors=True)
@@ -128,7 +130,9 @@ def _read_back(run: Any, register: Register) -> bool:
         return False
     answered = [not isinstance(result, Exception) for result in results]
     each = len(nodes)
-    return all(any(answered[at * each : (at + 1) * each]) for at in range(len(keys)))
+    return all(
+        any(answered[index * each : (index + 1) * each]) for index in range(len(keys))
+    )
 
 
 def read_your_writes(
@@ -187,7 +191,7 @@ def _check_per_key(
                 undecided.append(str(error))
         if witnesses:
             shortest = min(witnesses, key=len)
-            ends_s = (one.ended_s for one in shortest if one.outcome == "ok")
+            ends_s = (call.ended_s for call in shortest if call.outcome == "ok")
             evidence |= {"calls": shortest, "at_s": max(ends_s, default=inf)}
             detail = f"Counterexample: {'; '.join(dict.fromkeys(map(str, shortest)))}"
             right = len(parts) - len(witnesses) - len(undecided)
@@ -215,7 +219,7 @@ def _reads_and_writes(model: Single, calls: list[Call]) -> bool:
 def _by_key(calls: list[Call], key: Key, model: Single) -> dict[Hashable, list[Call]]:
     """Split a history by key; calls that a `Register` cannot model go in each part."""
     if not isinstance(model, (Register, Model)):
-        calls = [one for one in calls if one.outcome != "failed"]
+        calls = [call for call in calls if call.outcome != "failed"]
     if key is whole:
         return {None: calls}
     parts: dict[Hashable, list[Call]] = {}
@@ -255,7 +259,9 @@ def _model(name: str, given: Any, *functions: Any) -> Single:
         require(callable(model.step), wanted, model.step)
     if isinstance(model, Register):
         names = model[1:4]
-        are_names = all(isinstance(one, str) for one in names) and len(set(names)) == 3
+        are_names = (
+            all(isinstance(method, str) for method in names) and len(set(names)) == 3
+        )
         require(are_names, "read, write and cas must be three method names", names)
     for function in functions:
         wanted = "key and client must be functions such as lambda call: call.args[0]"
@@ -333,29 +339,37 @@ def converges(look: Callable[[Any], Any]) -> Claim:
 
     def all_nodes_agree_in_the_end(run: Any) -> Verdict:
         try:
-            seen = {one.name: look(one) for one in run.alive}
+            values = {node.name: look(node) for node in run.alive}
         except AttributeError as error:
             require_running(error.obj)
             raise
         with suppress(RecursionError):  # `frozen` reports a cyclic value
-            seen = _listed(seen)
+            values = _listed(values)
         name = "all nodes agree in the end"
-        if not seen or len(seen) == 1 < length_hint(run):  # a survivor has no peer
-            return Verdict(name, 0, 0, f"{'Only one' if seen else 'No'} node is alive.")
-        expected = frozen(seen[first := next(iter(seen))])
-        others = [node for node, value in seen.items() if frozen(value) != expected]
-        others = others or [node for node in seen if _reorders(seen[node], seen[first])]
-        if seen[first] is None and _lacks_return(look):
+        if not values or len(values) == 1 < length_hint(run):  # a survivor has no peer
+            return Verdict(
+                name, 0, 0, f"{'Only one' if values else 'No'} node is alive."
+            )
+        expected = frozen(values[first := next(iter(values))])
+        others = [node for node, value in values.items() if frozen(value) != expected]
+        others = others or [
+            node for node in values if _reorders(values[node], values[first])
+        ]
+        if values[first] is None and _lacks_return(look):
             return Verdict(name, 0, 0, "Its function returns nothing: add a return.")
         if not others and (missing := min(_not_copied(expected), default="")):
             advice = "define inspect() to return that data, or compare other attributes"
             return Verdict(name, 0, 0, f"{first} has {missing}: {advice}.")
         if not others:
-            only = "None" if seen[first] is None else "one node" * (len(seen) == 1)
+            only = "None" if values[first] is None else "one node" * (len(values) == 1)
             evidence = {"caveat": f"converges compared only {only}"} if only else {}
-            return Verdict(name, len(seen), len(seen), "", evidence)
-        detail = ", and ".join(f"{x} has {shown(seen[x])}" for x in (first, others[0]))
-        return Verdict(name, len(seen) - len(others), len(seen), f"{detail}.", seen)
+            return Verdict(name, len(values), len(values), "", evidence)
+        detail = ", and ".join(
+            f"{node} has {shown(values[node])}" for node in (first, others[0])
+        )
+        return Verdict(
+            name, len(values) - len(others), len(values), f"{detail}.", values
+        )
 
     return eventually(all_nodes_agree_in_the_end)
 
@@ -387,10 +401,10 @@ def budget(
         if not calls:
             return Verdict(name, 0, 0, "No call succeeded.", evidence)
         sent = run.counters.sent.values()
-        slowest = max(calls, key=lambda one: one.ended_s - one.began_s)
+        slowest = max(calls, key=lambda call: call.ended_s - call.began_s)
         costs = {
-            "messages": (sum(one.messages for one in sent), messages),
-            "bytes": (sum(one.payload_bytes for one in sent), payload_bytes),
+            "messages": (sum(tally.messages for tally in sent), messages),
+            "bytes": (sum(tally.payload_bytes for tally in sent), payload_bytes),
         }
         excess = [
             f"{cost / len(calls):,.1f} {unit} per call, but the limit is {limit:,g}."

@@ -48,7 +48,7 @@ def judge(claim: Claim, cluster: Cluster) -> Verdict:
     function = getattr(claim, "func", claim)  # of a partial
     name = getattr(function, "__name__", "property").replace("_", " ").strip()
     try:
-        found: Any = claim(cluster)
+        returned: Any = claim(cluster)
     except (AssertionError, P2PError) as error:
         if "virtual time cannot be moved" in str(error):
             reason = "an invariant cannot wait, as virtual time cannot be moved in it"
@@ -56,24 +56,24 @@ def judge(claim: Claim, cluster: Cluster) -> Verdict:
         failure = failure_of(error, {node.address: node.name for node in cluster})
         evidence = {"failure": failure, "where": failure.place} if failure else {}
         return Verdict(name, 0, 1, str(error), evidence)
-    if isinstance(found, Verdict):
-        return found
-    if found is None:
+    if isinstance(returned, Verdict):
+        return returned
+    if returned is None:
         return _judge_none(name, claim)
-    if found is cluster:  # `wait_until` returns the cluster
+    if returned is cluster:  # `wait_until` returns the cluster
         return Verdict(name, 1, 1)
-    if isinstance(found, scenarios.Verdict):
-        found = found.passed
-    elif isinstance(found, scenarios.Finding):
-        found = found.holds
-    elif getattr(found, "shape", None) == ():  # a NumPy scalar
-        found = found.item()
-    elif isinstance(found, Sized) and not len(found):  # `items and len(others)`
-        found = False
-    if isinstance(found, Number) and found == found:
-        return Verdict(name, int(bool(found)), 1)
-    reason = f"the property {name!r} returned {brief(found)}, which is not True, "
-    reason += f"False or a Verdict: {_fix_hint(found)}"
+    if isinstance(returned, scenarios.Verdict):
+        returned = returned.passed
+    elif isinstance(returned, scenarios.Finding):
+        returned = returned.holds
+    elif getattr(returned, "shape", None) == ():  # a NumPy scalar
+        returned = returned.item()
+    elif isinstance(returned, Sized) and not len(returned):  # `items and len(others)`
+        returned = False
+    if isinstance(returned, Number) and returned == returned:
+        return Verdict(name, int(bool(returned)), 1)
+    reason = f"the property {name!r} returned {brief(returned)}, which is not True, "
+    reason += f"False or a Verdict: {_fix_hint(returned)}"
     raise LabError(reason)
 
 
@@ -90,12 +90,12 @@ def _judge_none(name: str, claim: Claim) -> Verdict:
 
 def judge_at_end(claim: Claim, cluster: Cluster) -> Verdict:
     """Evaluate a property, and note in a failure whether more time may repair it."""
-    found = judge(claim, cluster)
+    verdict = judge(claim, cluster)
     function = getattr(claim, "func", claim)
     is_built_in = getattr(function, "__module__", "") in CONVERGENCE_MODULES
-    if not found and (is_built_in or hasattr(function, "is_eventual")):
-        return replace(found, evidence={**found.evidence, "is_eventual": True})
-    return found
+    if not verdict and (is_built_in or hasattr(function, "is_eventual")):
+        return replace(verdict, evidence={**verdict.evidence, "is_eventual": True})
+    return verdict
 
 
 def _fix_hint(found: Any) -> str:
@@ -115,10 +115,10 @@ def no_crash(cluster: Cluster, error: BaseException | None = None) -> Verdict:
     `error` is what the start raised: a node that fails in ``__init__`` has no trace.
     """
     claim = "no node crashes"
-    for one in kept(cluster.trace):
-        if isinstance(one.event, Crashed):
-            evidence = {"where": one.event.where, "at_s": one.at_s}
-            return Verdict(claim, 0, 1, one.event.sentence(one.node), evidence)
+    for record in kept(cluster.trace):
+        if isinstance(record.event, Crashed):
+            evidence = {"where": record.event.where, "at_s": record.at_s}
+            return Verdict(claim, 0, 1, record.event.sentence(record.node), evidence)
     if error is None:
         for node in cluster.run.records:
             if cluster.trace.let_go and node.crash:  # its record was dropped
@@ -189,26 +189,31 @@ class Invariants:
     def verdicts(self) -> list[Verdict]:
         """Check once more, and return the verdict of each property."""
         self._check()
-        found = list(self._verdicts.values())
+        verdicts = list(self._verdicts.values())
         if not self._is_sampled:
-            return found
+            return verdicts
         detail = f"Sampled {self._checks} times; a brief violation can go unseen."
         evidence = {"samples": self._checks}
-        return [replace(x, detail=detail, evidence=evidence) if x else x for x in found]
+        return [
+            replace(verdict, detail=detail, evidence=evidence) if verdict else verdict
+            for verdict in verdicts
+        ]
 
     def _check(self) -> None:
         self._checks += 1
-        for at, claim in enumerate(self._claims):
-            before = self._verdicts.get(at)
+        for index, claim in enumerate(self._claims):
+            before = self._verdicts.get(index)
             if before is not None and before.outcome == "fails":
                 continue
             with self._cluster.history._temporary_calls():
-                found = judge(claim, self._cluster)
-            if found.outcome == "fails":
+                verdict = judge(claim, self._cluster)
+            if verdict.outcome == "fails":
                 at_s = self._cluster.now()
-                detail = found.detail or "the property is false."
+                detail = verdict.detail or "the property is false."
                 detail = f"At {at_s - self._began_s:.3f} s: {detail}"
-                evidence = {**found.evidence, "at_s": at_s}
-                self._verdicts[at] = replace(found, detail=detail, evidence=evidence)
-            elif not before or "operations" in found.evidence:  # of a longer history
-                self._verdicts[at] = found
+                evidence = {**verdict.evidence, "at_s": at_s}
+                self._verdicts[index] = replace(
+                    verdict, detail=detail, evidence=evidence
+                )
+            elif not before or "operations" in verdict.evidence:  # of a longer history
+                self._verdicts[index] = verdict

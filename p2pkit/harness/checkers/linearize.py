@@ -52,7 +52,7 @@ def intervals(calls: Iterable[Call]) -> list[Interval]:
     Without sequence numbers, a call that took no time precedes the calls listed after
     it at that time; other calls that touch count as concurrent.
     """
-    found = []
+    spans = []
     for position, call in enumerate(calls):
         if call.outcome == "failed":
             continue
@@ -65,8 +65,8 @@ def intervals(calls: Iterable[Call]) -> list[Interval]:
             end = ended_s, call.ended_seq or inf
         else:
             end = begin if ended_s == began_s else (ended_s, inf)
-        found.append(Interval(begin, end, call))
-    return sorted(found, key=attrgetter("begin"))
+        spans.append(Interval(begin, end, call))
+    return sorted(spans, key=attrgetter("begin"))
 
 
 class Action(NamedTuple):
@@ -112,7 +112,7 @@ def search(actions: Sequence[Action], first: Any, key: Hashable) -> list[Call]:
             unknown = after & ~required
             known = seen.setdefault((completed, state_key), [])
             order.work += len(known) >> 7  # a comparison is much cheaper than a step
-            if known and any(not one & ~unknown for one in known):
+            if known and any(not earlier & ~unknown for earlier in known):
                 continue
             known.append(unknown)
             stack.append((after, order.successors(after, state)))
@@ -129,12 +129,16 @@ def search(actions: Sequence[Action], first: Any, key: Hashable) -> list[Call]:
                 "an unknown outcome is concurrent with all later ones."
             )
             raise Undecided(reason)
-    left = (one.interval for at, one in enumerate(actions) if not furthest >> at & 1)
-    stuck = min(left, key=lambda one: one.end)
+    left = (
+        action.interval
+        for index, action in enumerate(actions)
+        if not furthest >> index & 1
+    )
+    stuck = min(left, key=lambda interval: interval.end)
     before = [
         action.interval for action in actions if action.interval.begin <= stuck.end
     ]
-    calls = [one.call for one in before if one is not stuck]
+    calls = [interval.call for interval in before if interval is not stuck]
     return [*calls, stuck.call][-MAX_WITNESS:]
 
 
@@ -155,13 +159,13 @@ def _finds_greedily(
         _, _, done, state, key = heappop(heap)
         if done & required == required:
             return True
-        found = []
-        for one in order.successors(done, state):
-            found.append(one)
-            if one[2] == key and (one[0] ^ done) & required:
-                found = [one]
+        successors = []
+        for successor in order.successors(done, state):
+            successors.append(successor)
+            if successor[2] == key and (successor[0] ^ done) & required:
+                successors = [successor]
                 break
-        for after, state, key in found:
+        for after, state, key in successors:
             if (reached := (after & required, key)) not in seen:
                 seen.add(reached)
                 unknown = (after & ~required).bit_count()
@@ -180,12 +184,12 @@ class _PartialOrder:
         # Each unknown action, with the interchangeable one before it as a mask
         self.unknown: list[tuple[int, int]] = []
         latest: dict[Hashable, int] = {}
-        for at, action in enumerate(actions):
+        for index, action in enumerate(actions):
             if action.interval.call.outcome == "ok":
-                self.required |= 1 << at
+                self.required |= 1 << index
             elif not action.is_read:
-                self.unknown.append((at, latest.get(action.kind, 0)))
-                latest[action.kind] = 1 << at
+                self.unknown.append((index, latest.get(action.kind, 0)))
+                latest[action.kind] = 1 << index
 
     def successors(self, done: int, state: Any) -> Iterator[tuple[int, Any, Hashable]]:
         """Yield (applied calls, model state, state key) for each possible next call."""
@@ -194,27 +198,27 @@ class _PartialOrder:
         deadline = NEVER
         ready = []
         while left:
-            at = (left & -left).bit_length() - 1
+            index = (left & -left).bit_length() - 1
             left &= left - 1
-            interval, apply, is_read, _, _, _ = actions[at]
+            interval, apply, is_read, _, _, _ = actions[index]
             if interval.begin > deadline:
                 break
             deadline = min(deadline, interval.end)
             if not is_read:
-                ready.append((interval.end, at))
+                ready.append((interval.end, index))
             elif after := apply(state):  # a read that fits gains nothing by waiting
-                yield done | 1 << at, *after
+                yield done | 1 << index, *after
                 return
         # Calls mostly take effect in the order in which they complete.
-        candidates = [at for _, at in sorted(ready)] + [
-            at
-            for at, twin in self.unknown
-            if actions[at].interval.begin <= deadline
-            and not (done >> at & 1 or twin & ~done)
+        candidates = [index for _, index in sorted(ready)] + [
+            index
+            for index, twin in self.unknown
+            if actions[index].interval.begin <= deadline
+            and not (done >> index & 1 or twin & ~done)
         ]
-        for at in candidates:
-            self.work += 0 if self.required >> at & 1 else actions[at].cost
-            if after := actions[at].apply(state):
-                yield done | 1 << at, *after
-            for after in actions[at].guess(state):
-                yield done | 1 << at, *after
+        for index in candidates:
+            self.work += 0 if self.required >> index & 1 else actions[index].cost
+            if after := actions[index].apply(state):
+                yield done | 1 << index, *after
+            for after in actions[index].guess(state):
+                yield done | 1 << index, *after

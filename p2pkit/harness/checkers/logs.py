@@ -37,10 +37,12 @@ def logs_are_consistent(
     """
     logs = _Logs(calls)
     searches = logs.unsent(), logs.find_reordered(client), logs.find_overcommits()
-    if found := next(chain(logs.conflicts, *searches), None):
-        return violation(PROPERTY, 0, 1, *found)
+    if anomaly := next(chain(logs.conflicts, *searches), None):
+        return violation(PROPERTY, 0, 1, *anomaly)
     final = [call for call in calls if call.began_s >= settled_s]
-    verdict = _check_delivery(logs.sends, [one for one in final if one.verb == "poll"])
+    verdict = _check_delivery(
+        logs.sends, [call for call in final if call.verb == "poll"]
+    )
     return _with_commits(verdict, calls, settled_s) if verdict else verdict
 
 
@@ -135,8 +137,8 @@ def _with_commits(verdict: Verdict, calls: Sequence[Call], settled_s: float) -> 
         for key in call.args[0]
         if key in commits
     ]
-    final = [one for one in listed if one[2].began_s >= settled_s]
-    behind = [one for one in final if one[1] < max(commits[one[0]])]
+    final = [listing for listing in listed if listing[2].began_s >= settled_s]
+    behind = [listing for listing in final if listing[1] < max(commits[listing[0]])]
     if not behind:
         return verdict
     key, _, call = behind[0]
@@ -192,12 +194,14 @@ class _Logs:
     def _offset_between(self, key: str, after: float, before: int) -> int | None:
         """Return the first known offset strictly between two others."""
         offsets = self.offsets[key]
-        at = bisect_right(offsets, after)
-        return offsets[at] if at < len(offsets) and offsets[at] < before else None
+        index = bisect_right(offsets, after)
+        return (
+            offsets[index] if index < len(offsets) and offsets[index] < before else None
+        )
 
     def unsent(self) -> Anomalies:
         """Find polled messages that were never sent, or whose send was refused."""
-        sends = {frozen(one.args): one for one in self.calls if one.verb == "send"}
+        sends = {frozen(call.args): call for call in self.calls if call.verb == "send"}
         for (key, _), (message, call) in self.entries.items():
             send = sends.get((key, message))
             if send is None:
@@ -216,16 +220,16 @@ class _Logs:
         latest: dict[Hashable, tuple[int, Call]] = {}
         for poll in self.polls:
             for key, pairs in poll.result.items():
-                seen = [(offset, poll) for offset, _ in pairs or ()]
+                polled = [(offset, poll) for offset, _ in pairs or ()]
                 last = latest.get((client(poll), key))
                 start = poll.args[0].get(key)
                 if last and start == last[0] + 1:  # it continues
-                    seen.insert(0, last)
-                yield from self._check_offsets(key, seen)
-                if not seen:
+                    polled.insert(0, last)
+                yield from self._check_offsets(key, polled)
+                if not polled:
                     continue
-                latest[client(poll), key] = seen[-1]
-                first = seen[0][0]
+                latest[client(poll), key] = polled[-1]
+                first = polled[0][0]
                 if start is not None and (
                     (skipped := self._offset_between(key, start - 1, first)) is not None
                 ):

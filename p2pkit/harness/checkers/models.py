@@ -184,18 +184,25 @@ class Model(NamedTuple):
         """Search for a counterexample; see `_guess` for `unobserved`."""
         actions = []
         reads = self.reads
-        observed = {frozen(x.result): x.result for x in calls if x.outcome == "ok"}
-        results: dict[str, dict[Hashable, Any]] = {one.verb: {} for one in calls}
+        observed = {
+            frozen(call.result): call.result for call in calls if call.outcome == "ok"
+        }
+        results: dict[str, dict[Hashable, Any]] = {call.verb: {} for call in calls}
         for call in calls:
             if call.outcome == "ok" and call.verb not in reads:
                 results[call.verb][frozen(call.result)] = call.result
-        for one in intervals(calls):
-            call = one.call
+        for interval in intervals(calls):
+            call = interval.call
             kind = call.node, call.verb, frozen(call.args)
-            action = Action(one, partial(self._apply, call), call.verb in reads, kind)
+            action = Action(
+                interval, partial(self._apply, call), call.verb in reads, kind
+            )
             if call.outcome != "ok":
-                seen = islice(results[call.verb].values(), MAX_GUESSES)
-                guesses = [replace(call, result=x) for x in (*seen, None, True, False)]
+                known_results = islice(results[call.verb].values(), MAX_GUESSES)
+                guesses = [
+                    replace(call, result=result)
+                    for result in (*known_results, None, True, False)
+                ]
                 guess = partial(self._guess, guesses, observed.values(), unobserved)
                 cost = len(guesses) + 2
                 action = action._replace(apply=lambda _: None, guess=guess, cost=cost)
@@ -218,21 +225,21 @@ class Model(NamedTuple):
             return state, state
         # The search returns to this state, and `step` may change it in place.
         try:
-            found: Any = self.step(copied(state), call)
+            returned: Any = self.step(copied(state), call)
         except AssertionError:
             if call.outcome != "ok":
                 raise  # for `_guess`
             return None  # it rules out this order, not the history
-        is_pair = isinstance(found, (tuple, list)) and len(found) == 2
+        is_pair = isinstance(returned, (tuple, list)) and len(returned) == 2
         # A state in the first place would pass for True, whatever the result.
-        is_swapped = is_pair and type(found[1]) is bool and found[0]
-        if not is_pair or (is_swapped and bool not in (type(found[0]), type(state))):
+        is_swapped = is_pair and type(returned[1]) is bool and returned[0]
+        if not is_pair or (is_swapped and bool not in (type(returned[0]), type(state))):
             reason = (
-                f"The step function of a Model returned {shown(found)} for "
+                f"The step function of a Model returned {shown(returned)} for "
                 f"{call.said()}: return (whether the result is possible, next state)."
             )
             raise Undecided(reason)
-        fits, after = found
+        fits, after = returned
         return (after, self._key(after)) if fits else None
 
     def _needs_result(self, call: Call, state: Any) -> bool:
@@ -255,8 +262,8 @@ class Model(NamedTuple):
 
         A state may contain the wildcard only if `unobserved` is None. Otherwise the
         values that `step` compared it with take its place. If none fits, the `observed`
-        results do, and the call is added to `unobserved`. So it is if `step` cannot use
-        the wildcard; without `unobserved`, any state may then follow.
+        results do, and the call is added to `unobserved`. The call is also added if
+        `step` cannot use the wildcard; without `unobserved`, any state may then follow.
         """
         call = calls[0]
         guesser = _Guesser(self, call, state, observed, unobserved)
@@ -265,7 +272,7 @@ class Model(NamedTuple):
 
         wildcard = _Wildcard()
         known_errors = len(guesser.errors)
-        found = list(guesser.try_results([wildcard]))
+        wildcard_states = list(guesser.try_results([wildcard]))
         if len(guesser.errors) > len(calls):
             reason = (
                 f"The step function of a Model raised {guesser.errors[0]!r} for "
@@ -274,27 +281,30 @@ class Model(NamedTuple):
             )
             raise Undecided(reason)
         wildcard.is_copied = False
-        is_stored = _is_stored(wildcard, found)
+        is_stored = _is_stored(wildcard, wildcard_states)
         is_rejected = len(guesser.errors) > known_errors
         # A lookup in a set or a dict does not ask the wildcard for equality.
         is_unusable = is_rejected or (wildcard.is_hashed and not is_stored)
         is_covered = guessed and all(
             isinstance(guess.result, bool | None) for guess in calls
         )
-        if not (is_unusable or is_covered or found or wildcard.compared):
+        if not (is_unusable or is_covered or wildcard_states or wildcard.compared):
             is_unusable = self._needs_result(call, state)
 
         if is_unusable:
             yield from guesser.fall_back()
-            yield from found
+            yield from wildcard_states
         elif is_stored and unobserved is None:
-            yield from found
+            yield from wildcard_states
         elif is_stored:
             yield from guesser.try_compared_values(wildcard) or guesser.fall_back()
         elif wildcard.compared:
             yield from guesser.try_each_choice()
         else:  # `step` may have asked which of two values is greater
-            yield from [*found, *guesser.try_results([_Wildcard(order=False)])]
+            yield from [
+                *wildcard_states,
+                *guesser.try_results([_Wildcard(order=False)]),
+            ]
 
 
 class _Guesser:
@@ -333,7 +343,7 @@ class _Guesser:
 
         A wildcard would equal them all, but no result equals two different values.
         """
-        found: list[_NextState] = []
+        states: list[_NextState] = []
         for skips in count():
             choice = _Choice(skips)
             chosen = list(self.try_results([choice]))
@@ -341,8 +351,8 @@ class _Guesser:
                 break
             if _is_stored(choice, chosen) and self._unobserved is not None:
                 chosen = list(self.fall_back())
-            found += chosen
-        return found
+            states += chosen
+        return states
 
     def try_compared_values(self, wildcard: _Wildcard) -> list[_NextState]:
         """Try the values that `step` compared a wildcard with, in its place."""
@@ -425,9 +435,9 @@ class Register(NamedTuple):
         otherwise it searches, and may raise `Undecided`.
         """
         known, others = self._accesses(calls)
-        written = [one.value for one in known if one.kind != "read"]
+        written = [access.value for access in known if access.kind != "read"]
         is_unique = len(set(written)) == len(written)
-        has_zones = is_unique and all(one.kind != "cas" for one in known)
+        has_zones = is_unique and all(access.kind != "cas" for access in known)
         witness = _overlapping_zones(known) if has_zones else _search(known)
         if witness and others and not _search(known + others):
             raise _unmodeled_error(others)
@@ -475,9 +485,9 @@ class Register(NamedTuple):
         read = self.read
         write = self.write
         cas = self.cas
-        for one in intervals(calls):
-            call = one.call
-            verb = one.call.verb
+        for interval in intervals(calls):
+            call = interval.call
+            verb = interval.call.verb
             if verb == read:
                 if call.outcome != "ok":
                     continue
@@ -498,11 +508,13 @@ class Register(NamedTuple):
                 raise Undecided(reason)
             else:
                 if verb not in ignored:
-                    other = _Access(one.begin, one.end, call, "other", _ANY_STATE)
+                    other = _Access(
+                        interval.begin, interval.end, call, "other", _ANY_STATE
+                    )
                     others.append(other)
                 continue
             key = value if type(value) is int else frozen(value)
-            known.append(_Access(one.begin, one.end, call, kind, key))
+            known.append(_Access(interval.begin, interval.end, call, kind, key))
         return known, others
 
 
@@ -514,7 +526,7 @@ def _cas_result(call: Call) -> Any:
 
 
 def _unmodeled_error(others: list[_Access]) -> Undecided:
-    verbs = sorted({one.call.verb for one in others})
+    verbs = sorted({access.call.verb for access in others})
     return Undecided(
         f"The reads are wrong unless {' or '.join(verbs)} changes the value: write a "
         f"Model if it does, else pass ignore={verbs} to Register."
@@ -523,17 +535,21 @@ def _unmodeled_error(others: list[_Access]) -> Undecided:
 
 def _search(accesses: list[_Access]) -> list[Call]:
     start, *rest = sorted(accesses, key=_begin_of)
-    kinds = {one.kind for one in rest}
+    kinds = {access.kind for access in rest}
     if kinds <= {"read", "write"}:  # an unknown write that no read saw can be left out
-        seen = {one.value for one in rest if one.kind == "read"}
-        rest = [one for one in rest if one.call.outcome == "ok" or one.value in seen]
+        read_values = {access.value for access in rest if access.kind == "read"}
+        rest = [
+            access
+            for access in rest
+            if access.call.outcome == "ok" or access.value in read_values
+        ]
     actions = []
-    for one in rest:
-        old = frozen(one.call.args[-2]) if one.kind == "cas" else None
-        is_refused = one.kind == "cas" and _cas_result(one.call) is False
-        is_read = (one.kind == "read" or is_refused) and "other" not in kinds
-        kind = one.kind, old, one.value
-        actions.append(Action(one, partial(_apply, one, old), is_read, kind))
+    for access in rest:
+        old = frozen(access.call.args[-2]) if access.kind == "cas" else None
+        is_refused = access.kind == "cas" and _cas_result(access.call) is False
+        is_read = (access.kind == "read" or is_refused) and "other" not in kinds
+        kind = access.kind, old, access.value
+        actions.append(Action(access, partial(_apply, access, old), is_read, kind))
     return search(actions, start.value, start.value)
 
 
@@ -565,10 +581,10 @@ def _overlapping_zones(accesses: list[_Access]) -> list[Call]:
     forward: list[tuple[Any, Any, list[Call]]] = []
     backward = forward.copy()
     for part in by_value.values():
-        writes = [one for one in part if one.kind == "write"]
+        writes = [access for access in part if access.kind == "write"]
         first, last = min(part, key=_end_of), max(part, key=_begin_of)
         if not writes or first.end < writes[0].begin:
-            return [one.call for one in (*writes, first)]
+            return [access.call for access in (*writes, first)]
         zone = first.end, last.begin, [first.call, last.call]
         (forward if first.end < last.begin else backward).append(zone)
     forward.sort(key=lambda zone: zone[0])
@@ -577,9 +593,9 @@ def _overlapping_zones(accesses: list[_Access]) -> list[Call]:
             return calls + later
     starts = [zone[0] for zone in forward]
     for end, begin, calls in backward:
-        at = bisect_right(starts, begin)
-        if at and end < forward[at - 1][1]:
-            return forward[at - 1][2] + calls
+        index = bisect_right(starts, begin)
+        if index and end < forward[index - 1][1]:
+            return forward[index - 1][2] + calls
     return []
 
 

@@ -46,10 +46,10 @@ class _Function(NamedTuple):
 
     def value_of(self, name: Name) -> Any:
         """Return the value of a name, or None, without running any user code."""
-        found = self.variables.get(name[0]) if name else None
+        value = self.variables.get(name[0]) if name else None
         for attribute in name[1:]:
-            found = getattr_static(found, attribute, None)
-        return found
+            value = getattr_static(value, attribute, None)
+        return value
 
 
 def meaning_of_none(claim: Any, callers: tuple[CodeType, ...] = ()) -> Meaning:
@@ -65,14 +65,16 @@ def meaning_of_none(claim: Any, callers: tuple[CodeType, ...] = ()) -> Meaning:
     if function is None or function.code in callers:
         return "fails"
     meanings = {
-        one: meaning_of_none(function.value_of(one.callee), (*callers, function.code))
-        for one in _returns(function.code)
-        if one.value is not None and one.value is not False
+        return_: meaning_of_none(
+            function.value_of(return_.callee), (*callers, function.code)
+        )
+        for return_ in _returns(function.code)
+        if return_.value is not None and return_.value is not False
     }
-    results = [one for one, meaning in meanings.items() if meaning != "holds"]
+    results = [return_ for return_, meaning in meanings.items() if meaning != "holds"]
     if not results:
         return "holds"
-    asserts = [one.last_line for one in meanings if one not in results]
+    asserts = [return_.last_line for return_ in meanings if return_ not in results]
     asserts += _lines_that_assert(function, {function.code})
     if asserts and max(asserts) > max(result.last_line for result in results):
         return "holds"
@@ -84,17 +86,18 @@ def meaning_of_none(claim: Any, callers: tuple[CodeType, ...] = ()) -> Meaning:
 def _may_end_in_success(code: CodeType) -> bool:
     """Return whether a literal None may mean success in code that has no assert.
 
-    It may beside a result that could be a failed verdict, or after a call of a check.
+    It may if another ``return`` gives a computed value, which could be a failed
+    verdict, or if the None follows a call, which could be a check.
     """
-    has_computed = any(one.value is COMPUTED for one in _returns(code))
-    nones = [one for one in _returns(code) if one.value is None]
+    has_computed = any(return_.value is COMPUTED for return_ in _returns(code))
+    nones = [return_ for return_ in _returns(code) if return_.value is None]
     return any(has_computed or none.follows_a_call for none in nones)
 
 
 @lru_cache(maxsize=256)
 def only_returns_none(code: CodeType) -> bool:
-    """Return whether a function's code has no ``return`` with a value but None."""
-    return all(one.value is None for one in _returns(code))
+    """Return whether every ``return`` in a function's code returns None."""
+    return all(return_.value is None for return_ in _returns(code))
 
 
 def _function_of(value: Any, *args: Any, **keywords: Any) -> _Function | None:
@@ -131,7 +134,7 @@ def _lines_that_assert(function: _Function, seen: set[CodeType]) -> Iterator[int
 
 
 def _asserts(value: Any, seen: set[CodeType]) -> bool:
-    """Return whether a function asserts, or one in a class, list or dict does."""
+    """Return whether a function, or any function in a class, list or dict, asserts."""
     members = vars(value).copy() if isinstance(value, type) else value
     if isinstance(members, dict):
         members = list(members.values())
@@ -150,50 +153,60 @@ def _asserts(value: Any, seen: set[CodeType]) -> bool:
 def _names(code: CodeType) -> list[tuple[int, Name]]:
     """Return the names that code and its inner functions use, with their lines."""
     steps = list(get_instructions(code))
-    found: list[tuple[int, Name]] = []
-    for at, step in enumerate(steps):
+    names: list[tuple[int, Name]] = []
+    for index, step in enumerate(steps):
         if "ASSERTION_ERROR" in step.opname or step.argrepr == "AssertionError":
-            found.append((_line(step), ("AssertionError",)))
+            names.append((_line(step), ("AssertionError",)))
         elif step.opname in VARIABLE_LOADS:
-            found.append((_line(step), _name_at(steps, at)))
+            names.append((_line(step), _name_at(steps, index)))
         elif step.opname in ATTRIBUTE_LOADS:
-            found.append((_line(step), ("", step.argval)))
+            names.append((_line(step), ("", step.argval)))
         elif iscode(step.argval):
-            found += _names(step.argval)
-    return found
+            names += _names(step.argval)
+    return names
 
 
 @lru_cache(maxsize=256)
 def _returns(code: CodeType) -> list[_Return]:
     """Return the exits of a function, including the implicit one at its end."""
-    steps = [x for x in get_instructions(code) if x.opname != "EXTENDED_ARG"]
-    found = []
-    for at, (before, step) in enumerate(pairwise(steps)):
+    steps = [
+        instruction
+        for instruction in get_instructions(code)
+        if instruction.opname != "EXTENDED_ARG"
+    ]
+    returns = []
+    for index, (before, step) in enumerate(pairwise(steps)):
         if step.opname == "RETURN_CONST":
             value = step.argval
-            earlier = steps[: at + 1]
+            earlier = steps[: index + 1]
         elif step.opname != "RETURN_VALUE":
             continue
         elif before.opname in CONSTANT_LOADS and not step.is_jump_target:
             value = before.argval
-            earlier = steps[:at]
+            earlier = steps[:index]
         else:  # a jump to it comes from ``and`` or ``or``
             value = COMPUTED
             earlier = []
-        if [x.opname for x in earlier[-3:]] in SUPPRESSED_BY_WITH:
+        if [instruction.opname for instruction in earlier[-3:]] in SUPPRESSED_BY_WITH:
             continue  # every ``with`` has this exit, and hardly any takes it
         callee = () if step.is_jump_target else _callee(steps, before)
-        follows_a_call = [x.opname for x in earlier[-2:]] in CALL_STATEMENTS
-        found.append(_Return(value, callee, _last_line(steps, step), follows_a_call))
-    return found
+        follows_a_call = [
+            instruction.opname for instruction in earlier[-2:]
+        ] in CALL_STATEMENTS
+        returns.append(_Return(value, callee, _last_line(steps, step), follows_a_call))
+    return returns
 
 
 def _callee(steps: list[Instruction], call: Instruction) -> Name:
     """Return the name that an instruction calls, or () if it is no call of a name."""
     # A call begins in the source where its function does, and so does ``f(x).g()``.
-    same = [at for at, step in enumerate(steps) if _start(step) == _start(call)]
-    calls = {steps[at].positions for at in same if steps[at].opname.startswith("CALL")}
-    loads = [at for at in same if steps[at].opname in VARIABLE_LOADS]
+    same = [index for index, step in enumerate(steps) if _start(step) == _start(call)]
+    calls = {
+        steps[index].positions
+        for index in same
+        if steps[index].opname.startswith("CALL")
+    }
+    loads = [index for index in same if steps[index].opname in VARIABLE_LOADS]
     return _name_at(steps, loads[0]) if loads and calls == {call.positions} else ()
 
 
@@ -205,13 +218,17 @@ def _name_at(steps: list[Instruction], at: int) -> Name:
 def _last_line(steps: list[Instruction], step: Instruction) -> int:
     """Return the last line of an instruction's statement, or of the loops around it."""
     end = step.offset
-    lines = {one.offset: _line(one) for one in steps}
+    lines = {instruction.offset: _line(instruction) for instruction in steps}
     for jump in steps:
         is_back = "BACKWARD" in jump.opname and jump.argval <= step.offset
         if is_back and lines.get(jump.argval, 0) <= _line(jump):  # not a handler's end
             end = max(end, jump.offset)
-    spans = [x.positions for x in steps if step.offset <= x.offset <= end]
-    return max((x.end_lineno or 0 for x in spans if x), default=0)
+    spans = [
+        instruction.positions
+        for instruction in steps
+        if step.offset <= instruction.offset <= end
+    ]
+    return max((span.end_lineno or 0 for span in spans if span), default=0)
 
 
 def _line(step: Instruction) -> int:

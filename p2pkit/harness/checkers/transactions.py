@@ -105,16 +105,18 @@ class _Transactions:
     def __init__(self, calls: list[Call], level: int) -> None:
         self.calls = calls
         self.level = level
-        self.numbers = {id(call): at for at, call in enumerate(calls)}
+        self.numbers = {id(call): number for number, call in enumerate(calls)}
         self.writer: dict[Any, dict[Hashable, int]] = defaultdict(dict)  # by key, value
         # By key, writer
         self.final_writes: dict[Any, dict[int, Hashable]] = defaultdict(dict)
         # Transaction, key, whether it is its first access to the key, and the value
         self.reads: list[tuple[int, Any, bool, Any]] = []
         self.edges: list[tuple[int, int, str, Any]] = []
-        self.has_cross_reads = False  # whether any read what another wrote
+        self.has_cross_reads = False  # whether a transaction read another's write
         self.has_zeros = False
-        transactions = (x.result if x.outcome == "ok" else x.args[0] for x in calls)
+        transactions = (
+            call.result if call.outcome == "ok" else call.args[0] for call in calls
+        )
         self.is_list = any(
             kind == "append" or isinstance(value, list)
             for transaction in transactions
@@ -150,25 +152,25 @@ class _Transactions:
             raise Undecided
         # Masks of reads: by their transaction, their value's writer, and their key
         own, enabled, of_key = (defaultdict[Any, int](int) for _ in range(3))
-        for at, (number, key, is_first, read) in enumerate(self.reads):
+        for bit, (number, key, is_first, read) in enumerate(self.reads):
             if is_first:
-                own[number] |= 1 << at
-                enabled[self.writer[key].get(read)] |= 1 << at
-                of_key[key] |= 1 << at
+                own[number] |= 1 << bit
+                enabled[self.writer[key].get(read)] |= 1 << bit
+                of_key[key] |= 1 << bit
 
         def apply(number: int, keys: list[Any], due: int) -> tuple[int, int] | None:
             left = due ^ own[number]
-            if own[number] & left or any(left & of_key[one] for one in keys):
+            if own[number] & left or any(left & of_key[written] for written in keys):
                 return None
             return (after := left | enabled[number]), after
 
         actions = []
-        for one in intervals(self.calls):
-            number = self.numbers[id(one.call)]
-            keys = [key for kind, key, _ in one.call.args[0] if kind != "r"]
-            if one.call.outcome == "ok" or enabled[number]:
+        for interval in intervals(self.calls):
+            number = self.numbers[id(interval.call)]
+            keys = [key for kind, key, _ in interval.call.args[0] if kind != "r"]
+            if interval.call.outcome == "ok" or enabled[number]:
                 step = partial(apply, number, keys)
-                actions.append(Action(one, step, not keys, number))
+                actions.append(Action(interval, step, not keys, number))
         return search(actions, enabled[None], enabled[None])
 
     def _replay(self, number: int, call: Call) -> Anomalies:
@@ -177,11 +179,11 @@ class _Transactions:
             yield UNCOMMITTED, "The reply has other steps than the request:", number
         known: dict[Any, Any] = {}  # each key's value as this transaction sees it
         appended: dict[Any, tuple[Any, ...]] = defaultdict(tuple)
-        for kind, key, given in call.result:
+        for kind, key, operand in call.result:
             is_list_read = kind == "r" and self.is_list
-            if is_list_read and not isinstance(given or [], list):
+            if is_list_read and not isinstance(operand or [], list):
                 yield UNCOMMITTED, f"A read of key {key} returned no list:", number
-            value: Any = frozen((given or ()) if is_list_read else given)
+            value: Any = frozen((operand or ()) if is_list_read else operand)
             if value == 0 and 0 not in self.writer[key]:  # Go's value of a missing key
                 value = None
                 self.has_zeros = True
@@ -227,22 +229,30 @@ class _Transactions:
     def _list_orders(self) -> Anomalies:
         """Order the appends to each key by its longest read."""
         longest: dict[Any, tuple[int, Any]] = {}
-        for number, key, _, read in sorted(self.reads, key=lambda one: -len(one[3])):
+        for number, key, _, read in sorted(
+            self.reads, key=lambda reading: -len(reading[3])
+        ):
             other, order = longest.setdefault(key, (number, read))
             if order[: len(read)] != read:
                 what = f"Incompatible order: two reads of key {key} diverge:"
                 yield COMMITTED, what, other, number
-        seen = {(key, value) for _, key, _, read in self.reads for value in read}
+        observed = {(key, value) for _, key, _, read in self.reads for value in read}
         for key, (_, order) in longest.items():
-            writers = [self.writer[key][one] for one in order]
+            writers = [self.writer[key][value] for value in order]
             self.edges += [(a, b, "ww", key) for a, b in pairwise(writers)]
-            unread = (b for x, b in self.writer[key].items() if (key, x) not in seen)
+            unread = (
+                b
+                for value, b in self.writer[key].items()
+                if (key, value) not in observed
+            )
             self.edges += [(a, b, "ww", key) for b in unread for a in writers[-1:]]
         for number, key, _, read in self.reads:
             writer = self.writer[key]
             order = longest[key][1]
-            later = order[len(read) :][:1] or [x for x in writer if x not in order]
-            self.edges += [(number, writer[x], "rw", key) for x in later]
+            later = order[len(read) :][:1] or [
+                value for value in writer if value not in order
+            ]
+            self.edges += [(number, writer[value], "rw", key) for value in later]
 
     def _register_orders(self) -> None:
         """Order versions: the initial one is first, and a write follows its read."""
@@ -253,13 +263,19 @@ class _Transactions:
                 for a, b in permutations(final, 2):
                     if self.calls[a].ended_s < self.calls[b].began_s:
                         later[key, final[a]].append(b)
-        firsts = [(x, key, read) for x, key, is_first, read in self.reads if is_first]
+        firsts = [
+            (number, key, read)
+            for number, key, is_first, read in self.reads
+            if is_first
+        ]
         for number, key, read in firsts:
             if read is not None and number in self.final_writes[key]:
                 later[key, read].append(number)
                 self.edges.append((self.writer[key][read], number, "ww", key))
         for number, key, read in firsts:
-            self.edges += [(number, one, "rw", key) for one in later[key, read]]
+            self.edges += [
+                (number, overwriter, "rw", key) for overwriter in later[key, read]
+            ]
 
     def _graph(self, level: int) -> Graph:
         """Return the dependency graph that must be acyclic at an isolation level."""
@@ -277,9 +293,9 @@ class _Transactions:
                 graph[a, "after rw"].setdefault(to, (kind, key))
         if level == STRICT:  # a chain of completions stands for all real-time edges
             events = sorted(
-                (instant, (self.numbers[id(one.call)], what))
-                for one in intervals(self.calls)
-                for instant, what in ((one.begin, "begin"), (one.end, "end"))
+                (instant, (self.numbers[id(interval.call)], what))
+                for interval in intervals(self.calls)
+                for instant, what in ((interval.begin, "begin"), (interval.end, "end"))
             )
             last: Vertex = -1, "end"
             for _, (number, what) in events:
@@ -310,7 +326,9 @@ def _find_cycle(graph: Graph) -> list[Vertex]:
     try:
         TopologicalSorter(graph).prepare()
     except CycleError as error:
-        starts = [one for one in error.args[1] if one[1] != "end"][:MAX_CYCLE_STARTS]
+        starts = [vertex for vertex in error.args[1] if vertex[1] != "end"][
+            :MAX_CYCLE_STARTS
+        ]
         return min((_shortest_cycle(graph, start) for start in starts), key=len)
     return []
 
@@ -328,7 +346,7 @@ def _shortest_cycle(graph: Graph, start: Vertex) -> list[Vertex]:
     path = [start, parents[start]]
     while path[-1] != start:
         path.append(parents[path[-1]])
-    return [one for one in reversed(path) if one[1] != "end"]
+    return [vertex for vertex in reversed(path) if vertex[1] != "end"]
 
 
 def _describe_cycle(graph: Graph, cycle: list[Vertex]) -> tuple[str, *tuple[int, ...]]:
@@ -337,8 +355,8 @@ def _describe_cycle(graph: Graph, cycle: list[Vertex]) -> tuple[str, *tuple[int,
     names = "G1c" if "wr" in kinds else "G0", "G-single", "G2"
     name = names[min(2, kinds.count("rw"))]
     reasons = (
-        REASONS[kind].format(f"T{at}", f"T{at % len(edges) + 1}", key)
-        for at, (kind, key) in enumerate(edges, 1)
+        REASONS[kind].format(f"T{position}", f"T{position % len(edges) + 1}", key)
+        for position, (kind, key) in enumerate(edges, 1)
     )
     what = f"{name}{'-realtime' * ('rt' in kinds)}, a cycle: {'; '.join(reasons)}."
     return f"{what} From T1 on:", *(number for number, _ in cycle[:-1])

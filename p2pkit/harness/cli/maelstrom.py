@@ -153,7 +153,7 @@ def run_tests(
 
     names = _split_values(nodes) or ("n1", "n2", "n3", "n4", "n5")
     if node_count is not None:
-        names = tuple(f"n{one}" for one in range(min(node_count, 10_000)))
+        names = tuple(f"n{index}" for index in range(min(node_count, 10_000)))
     clients = re.fullmatch(r"(\d{1,9})(n?)", concurrency) or fail(
         f"--concurrency must be a number such as 10 or 2n, not {concurrency!r}"
     )
@@ -162,7 +162,7 @@ def run_tests(
             warn(f"{word} is passed to the program; an option begins with two hyphens")
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     first = secrets.randbelow(10**6) if seed is None else seed
-    for one in range(first, first + test_count):
+    for run_seed in range(first, first + test_count):
         options = Options(
             command=(program, *(arguments or ())),
             workload=workload,
@@ -184,11 +184,14 @@ def run_tests(
             log_stderr=log_stderr,
             log_net_send=log_net_send,
             log_net_recv=log_net_recv,
-            seed=one,
+            seed=run_seed,
             store=store,
         )
         result = run_test(
-            options, say, _live_view if watch else nullcontext, _replay_command(one)
+            options,
+            say,
+            _live_view if watch else nullcontext,
+            _replay_command(run_seed),
         )
         say(f"\n{result.summary()}")
         if status := EXIT_CODES[result.played.outcome]:
@@ -209,8 +212,10 @@ def _parse_availability(text: str | None) -> float | None:
 def _replay_command(seed: int) -> str:
     """Return this command line with a seed; a later option overrides an earlier one."""
     words = sys.argv[1:]
-    at = words.index("--") if "--" in words else len(words)
-    return shlex.join(["p2pkit", *words[:at], "--seed", str(seed), *words[at:]])
+    options_end = words.index("--") if "--" in words else len(words)
+    return shlex.join(
+        ["p2pkit", *words[:options_end], "--seed", str(seed), *words[options_end:]]
+    )
 
 
 @contextmanager

@@ -106,7 +106,9 @@ def replay_report(file: Path, only: _Selection, page: Path) -> None:
         *_, version = counterexample
         if version == 1:  # from before the seed chose addresses
             trials = [_replay.on_port(trial) for trial in trials]
-        replays = [explorations.replay_steps(one, *counterexample) for one in trials]
+        replays = [
+            explorations.replay_steps(trial, *counterexample) for trial in trials
+        ]
         say("\n".join(text for _, text in replays))
         _exit_if_failed(not all(verdict for verdict, _ in replays))
         return
@@ -115,26 +117,30 @@ def replay_report(file: Path, only: _Selection, page: Path) -> None:
     trials = list(_trials_of(file, only).values())
     played = [_replay.replay(trial, case, addresses) for trial in trials]
     say("\n".join(map(_replay.describe, played)))
-    for wrong in (x for one in played for x in one.wrong):  # scripts match this text
+    for wrong in (
+        verdict for run in played for verdict in run.wrong
+    ):  # scripts match this text
         say(f"Does this property hold in the replay? NO: {wrong.claim}")
-    _exit_if_failed(not all(one.holds for one in played))
+    _exit_if_failed(not all(run.holds for run in played))
 
 
 def run_twice(file: Path, only: _Selection, seeds: int = 1) -> None:
     """Run each seed in two processes, and report its first difference."""
     trials = _trials_of(file, only).values()
-    found = [evidence.check_determinism(x, n) for x in trials for n in range(seeds)]
-    say("\n".join(map(repr, found)))
-    _exit_if_failed(not all(found))
+    verdicts = [
+        evidence.check_determinism(trial, n) for trial in trials for n in range(seeds)
+    ]
+    say("\n".join(map(repr, verdicts)))
+    _exit_if_failed(not all(verdicts))
 
 
 def run_conform(protocol: str, address: str) -> None:
     """Check the node at an address against each rule of its wire format."""
     broken = kept = 0
-    for found in conform(canonical_name(protocol), parse_address(address)):
-        say(str(found))
-        broken += found.breaks
-        kept += found.rule.is_must and not found.unlike
+    for finding in conform(canonical_name(protocol), parse_address(address)):
+        say(str(finding))
+        broken += finding.breaks
+        kept += finding.rule.is_must and not finding.unlike
     say(f"{kept} of {kept + broken} rules that a node must keep are kept.")
     _exit_if_failed(broken > 0)
 
@@ -165,11 +171,13 @@ def _trials_in(value: Any) -> Iterator[Trial]:
     todo = [value]
     seen = set[int]()
     while todo:
-        if isinstance(one := todo.pop(), Trial):
-            yield one
-        elif id(one) not in seen and isinstance(one, dict | list | tuple | set | type):
-            seen.add(id(one))
-            items = dict(vars(one)) if isinstance(one, type) else one
+        if isinstance(candidate := todo.pop(), Trial):
+            yield candidate
+        elif id(candidate) not in seen and isinstance(
+            candidate, dict | list | tuple | set | type
+        ):
+            seen.add(id(candidate))
+            items = dict(vars(candidate)) if isinstance(candidate, type) else candidate
             todo += items.values() if isinstance(items, dict) else items
 
 

@@ -79,7 +79,7 @@ class ServentPeer:
     def neighbors(self, most: int) -> Iterator[list[Neighbor]]:
         """Open `most` connections to the servent and complete their handshakes."""
         with ExitStack() as streams:
-            found = []
+            neighbors = []
             for place in range(most):
                 stream = streams.enter_context(self.stream(place))
                 status = _handshake(stream, b"GNUTELLA CONNECT/0.6\r\n" + HEADERS)
@@ -87,8 +87,8 @@ class ServentPeer:
                     reason = f"connection {place + 1} was refused with {status[:60]!r}"
                     raise NotObserved(reason)
                 stream.sendall(b"GNUTELLA/0.6 200 OK\r\n\r\n")
-                found.append(Neighbor(stream, self.line.numbers))
-            yield found
+                neighbors.append(Neighbor(stream, self.line.numbers))
+            yield neighbors
 
 
 def _handshake(stream: socket.socket, offer: bytes) -> bytes:
@@ -175,8 +175,8 @@ def _answers_handshake(peer: ServentPeer) -> None:
     "Gnutella 0.6, 2.2.4", "a pong carries the ping's id and the node's port"
 )
 def _answers_ping(peer: ServentPeer) -> None:
-    with peer.neighbors(1) as (one,):
-        port = int.from_bytes(one.ping()[:2], "little")
+    with peer.neighbors(1) as (neighbor,):
+        port = int.from_bytes(neighbor.ping()[:2], "little")
     expect(port == peer.line.address[1], f"it carries port {port}")
 
 
@@ -184,32 +184,35 @@ def _answers_ping(peer: ServentPeer) -> None:
     "Gnutella 0.6, 2.2.7.1", "a query is forwarded with TTL - 1 and hops + 1"
 )
 def _floods_query(peer: ServentPeer) -> None:
-    with peer.neighbors(2) as (one, other):
-        _, ttl, hops, _ = other.last(Kind.QUERY, one.ask("conform"))
+    with peer.neighbors(2) as (sender, other):
+        _, ttl, hops, _ = other.last(Kind.QUERY, sender.ask("conform"))
     expect((ttl, hops) == (2, 2), f"TTL 3 and hops 1 become {ttl} and {hops}")
 
 
 @_servent_must("Gnutella 0.6, 2.2.7.1", "a query whose TTL has expired is dropped")
 def _drops_expired(peer: ServentPeer) -> None:
-    with peer.neighbors(2) as (one, other):
-        forwarded = _forwarded_messages(one, other, one.ask("conform", ttl=1))
+    with peer.neighbors(2) as (sender, other):
+        forwarded = _forwarded_messages(sender, other, sender.ask("conform", ttl=1))
     expect(not forwarded, "it was forwarded")
 
 
 @_servent_must("Gnutella 0.6, 2.2.7.1", "a duplicate query is dropped")
 def _drops_duplicate(peer: ServentPeer) -> None:
-    with peer.neighbors(2) as (one, other):
-        guid = one.ask("conform")
-        one.ask("conform", guid)
-        times = len(_forwarded_messages(one, other, guid))
+    with peer.neighbors(2) as (sender, other):
+        guid = sender.ask("conform")
+        sender.ask("conform", guid)
+        times = len(_forwarded_messages(sender, other, guid))
     expect(times == 1, f"it was forwarded {times} times")
 
 
 @_servent_must("Gnutella 0.6, 2.2.7.1", "a hit is routed back to the requester only")
 def _routes_hit(peer: ServentPeer) -> None:
     with peer.neighbors(3) as (asks, has, other):
-        seen = _forwarded_messages(asks, other, _query_hit(asks, has))
-    expect(all(x[0] != Kind.HIT for x in seen), "another neighbor received it too")
+        forwarded = _forwarded_messages(asks, other, _query_hit(asks, has))
+    expect(
+        all(message[0] != Kind.HIT for message in forwarded),
+        "another neighbor received it too",
+    )
 
 
 @_servent_must("Gnutella 0.6, 2.2.8", "a push is routed to the source of the hit")
@@ -224,47 +227,49 @@ def _routes_push(peer: ServentPeer) -> None:
 def _query_hit(asks: Neighbor, has: Neighbor) -> bytes:
     """Send a query, answer it from another neighbor, and return its id."""
     file = b"\1\0\0\0" + b"\1\0\0\0" + b"conform\0\0"
-    found = b"\1" + b"\1\0" + b"\x7f\0\0\1" + b"\0\0\0\0" + file + OUR_ID[:16]
+    hit = b"\1" + b"\1\0" + b"\x7f\0\0\1" + b"\0\0\0\0" + file + OUR_ID[:16]
     guid = asks.ask("conform")
     _await_query(has, guid)
-    has.say(Kind.HIT, found, guid)
+    has.say(Kind.HIT, hit, guid)
     asks.last(Kind.HIT, guid)
     return guid
 
 
 @_servent_must("Gnutella 0.6, 2.2.1", "the node survives an unknown message type")
 def _survives_unknown_type(peer: ServentPeer) -> None:
-    with peer.neighbors(1) as (one,):
-        one.say(Kind.UNKNOWN, b"conform")
-        one.ping()
+    with peer.neighbors(1) as (neighbor,):
+        neighbor.say(Kind.UNKNOWN, b"conform")
+        neighbor.ping()
 
 
 @_servent_may("Gnutella 0.6, 2.2.1", "a query is limited to 7 hops")
 def _limits_hops(peer: ServentPeer) -> None:
-    with peer.neighbors(2) as (one, other):
-        seen = _forwarded_messages(one, other, one.ask("conform", ttl=9))
-    expect(all(ttl + hops <= 7 for _, ttl, hops, _ in seen), f"forwarded: {seen}")
+    with peer.neighbors(2) as (sender, other):
+        forwarded = _forwarded_messages(sender, other, sender.ask("conform", ttl=9))
+    expect(
+        all(ttl + hops <= 7 for _, ttl, hops, _ in forwarded), f"forwarded: {forwarded}"
+    )
 
 
 @_servent_may("Gnutella 0.6, 2.2.7.1", "a hit without a matching query is dropped")
 def _drops_orphan_hit(peer: ServentPeer) -> None:
-    with peer.neighbors(2) as (one, other):
-        forwarded = _forwarded_messages(one, other, one.say(Kind.HIT, b"\0" * 27))
+    with peer.neighbors(2) as (sender, other):
+        forwarded = _forwarded_messages(sender, other, sender.say(Kind.HIT, b"\0" * 27))
     expect(not forwarded, "it was forwarded")
 
 
 @_servent_may("Gnutella 0.6, 2.2.9", "Bye closes the connection")
 def _closes_on_bye(peer: ServentPeer) -> None:
-    with peer.neighbors(1) as (one,):
-        one.say(Kind.BYE, b"\xc8\0conform\0", ttl=1)
-        while one.stream.recv(4096):
+    with peer.neighbors(1) as (neighbor,):
+        neighbor.say(Kind.BYE, b"\xc8\0conform\0", ttl=1)
+        while neighbor.stream.recv(4096):
             pass
 
 
 @_servent_may("Gnutella 0.6, 2.3", "a ping with an extension is answered")
 def _accepts_extension(peer: ServentPeer) -> None:
-    with peer.neighbors(1) as (one,):
-        one.ping(GGEP)
+    with peer.neighbors(1) as (neighbor,):
+        neighbor.ping(GGEP)
 
 
 @_servent_may("Gnutella 0.4", "a 0.4 handshake is accepted")

@@ -33,9 +33,11 @@ class KrpcPeer:
 
     def ask(self, method: bytes, tid: bytes = b"", **arguments: Any) -> Fields:
         """Send a query and return the whole response, whether reply or error."""
-        given = {b"id": OUR_ID} | {key.encode(): one for key, one in arguments.items()}
+        fields = {b"id": OUR_ID} | {
+            key.encode(): value for key, value in arguments.items()
+        }
         tid = tid or b"%04d" % next(self.line.numbers)
-        query = {b"t": tid, b"y": b"q", b"q": method, b"a": given}
+        query = {b"t": tid, b"y": b"q", b"q": method, b"a": fields}
         return self.send(bencode(query), tid)
 
     def send(self, data: bytes, tid: bytes) -> Fields:
@@ -90,7 +92,7 @@ def _split_field(values: Fields, key: bytes, size: int) -> list[bytes]:
     raw: Any = values.get(key)
     is_whole = type(raw) is bytes and not len(raw) % size
     expect(is_whole, f"{key.decode()} is {raw!r:.60}")
-    return [raw[at : at + size] for at in range(0, len(raw), size)]
+    return [raw[start : start + size] for start in range(0, len(raw), size)]
 
 
 @_must("BEP 5, ping", "a ping returns the same 20-byte node id each time")
@@ -124,13 +126,13 @@ def _get_peers(peer: KrpcPeer) -> None:
     "BEP 5, announce_peer", "an announcement with a valid token is stored with its port"
 )
 def _announce(peer: KrpcPeer) -> None:
-    expect((found := _announced_port(peer, "port", port=7777)) == 7777, f"port {found}")
+    expect((port := _announced_port(peer, "port", port=7777)) == 7777, f"port {port}")
 
 
 @_must("BEP 5, announce_peer", "with implied_port, the source port is stored")
 def _implied_port(peer: KrpcPeer) -> None:
-    found = _announced_port(peer, "implied", port=7777, implied_port=1)
-    expect(found == peer.port, f"port {found}, not {peer.port}")
+    port = _announced_port(peer, "implied", port=7777, implied_port=1)
+    expect(port == peer.port, f"port {port}, not {peer.port}")
 
 
 @_must("BEP 5, announce_peer", "an announcement with an invalid token is not stored")
@@ -146,7 +148,7 @@ def _ignores_bad_token(peer: KrpcPeer) -> None:
 )
 def _omits_silent_peer(peer: KrpcPeer) -> None:
     known = _split_field(peer.reply(b"find_node", target=OUR_ID), b"nodes", 26)
-    expect(all(one[:20] != OUR_ID for one in known), "it was returned")
+    expect(all(contact[:20] != OUR_ID for contact in known), "it was returned")
 
 
 @_must("BEP 5, KRPC Protocol", "the node survives malformed datagrams")
@@ -159,8 +161,8 @@ def _survives_garbage(peer: KrpcPeer) -> None:
 
 @_should("BEP 5, Errors", "an invalid token gets error 203")
 def _rejects_bad_token(peer: KrpcPeer) -> None:
-    given = {"info_hash": hash_id("thief"), "port": 7777, "token": b"guess"}
-    peer.refusal(b"announce_peer", 203, **given)
+    arguments = {"info_hash": hash_id("thief"), "port": 7777, "token": b"guess"}
+    peer.refusal(b"announce_peer", 203, **arguments)
 
 
 @_should("BEP 5, Errors", "a missing argument gets error 203")
@@ -190,8 +192,8 @@ def _stores_item(peer: KrpcPeer) -> None:
     key = sha1(bencode(b"conform")).digest()
     token = peer.reply(b"get", target=key).get(b"token")
     peer.reply(b"put", v=b"conform", token=token or b"")
-    found = peer.reply(b"get", target=key).get(b"v")
-    expect(found == b"conform", f"get returns {found!r}")
+    stored = peer.reply(b"get", target=key).get(b"v")
+    expect(stored == b"conform", f"get returns {stored!r}")
 
 
 @_should("BEP 44, messages", "a value of more than 1000 bytes gets error 205")

@@ -46,16 +46,16 @@ class SwimPeer:
 
     def acknowledged(self, *messages: bytes, number: int) -> list[int]:
         """Send messages, then a ping; return the sequence numbers that are acked."""
-        seen = list[int]()
+        acked = list[int]()
 
         def read(data_in: bytes) -> bool | None:
-            seen.extend(its for kind, its in _parse_probes(data_in) if kind == ACK)
-            return True if number in seen else None
+            acked.extend(its for kind, its in _parse_probes(data_in) if kind == ACK)
+            return True if number in acked else None
 
         for message in messages:
             self.line.socket.send(message)
         self.line.ask(_swim_ping(number), read)
-        return seen
+        return acked
 
 
 def _swim_ping(number: int, node: str = "") -> bytes:
@@ -84,11 +84,11 @@ def _parse_probes(data: bytes) -> Iterator[tuple[int, int]]:
         codes = data[start + 1 + _MSGPACK_SIZES.get(data[start], 0) :]
         yield from _parse_probes(lzw_decompress(codes, 65_536))
     elif kind == COMPOUND:
-        at = 2 + 2 * data[1]
-        for place in range(2, at, 2):
+        offset = 2 + 2 * data[1]
+        for place in range(2, offset, 2):
             length = int.from_bytes(data[place : place + 2], "big")
-            yield from _parse_probes(data[at : at + length])
-            at += length
+            yield from _parse_probes(data[offset : offset + length])
+            offset += length
     elif kind in (PING, ACK, NACK):
         start = data.index(b"\xa5SeqNo") + 6
         size = _MSGPACK_SIZES.get(data[start], 0)
@@ -102,8 +102,8 @@ def _acks_ping(peer: SwimPeer) -> None:
 
 @_swim_must("memberlist, ping", "a ping for another member is not acknowledged")
 def _ignores_other_name(peer: SwimPeer) -> None:
-    seen = peer.acknowledged(_swim_ping(2, "nobody"), number=3)
-    expect(2 not in seen, "it was acknowledged")
+    acked = peer.acknowledged(_swim_ping(2, "nobody"), number=3)
+    expect(2 not in acked, "it was acknowledged")
 
 
 @_swim_must("memberlist, compound", "every part of a compound message is handled")
@@ -111,8 +111,8 @@ def _handles_compound(peer: SwimPeer) -> None:
     pings = _swim_ping(4), _swim_ping(5)
     lengths = b"".join(len(ping).to_bytes(2, "big") for ping in pings)
     both = bytes([COMPOUND, len(pings)]) + lengths + b"".join(pings)
-    seen = peer.acknowledged(both, number=6)
-    expect({4, 5} <= {*seen}, f"pings 4 and 5 got the acks {seen[:-1]}")
+    acked = peer.acknowledged(both, number=6)
+    expect({4, 5} <= {*acked}, f"pings 4 and 5 got the acks {acked[:-1]}")
 
 
 @_swim_must("memberlist, messages", "the node survives malformed datagrams")

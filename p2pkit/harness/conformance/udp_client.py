@@ -42,12 +42,12 @@ class Line:
                 while True:
                     data_in = self.socket.recv(65_536)
                     try:
-                        found = read(data_in)
+                        response = read(data_in)
                     except (IndexError, ValueError, RemoteProtocolError) as error:
                         reason = f"{data_in[:60]!r} cannot be parsed: {error}"
                         raise Deviation(reason) from None
-                    if found is not None:
-                        return found
+                    if response is not None:
+                        return response
         reason = (
             f"{format_address(self.address)} does not answer {data[:60]!r}: is a node "
             "of this protocol there?"

@@ -68,10 +68,10 @@ def check_contract(
     require(is_size, f"nodes must be an integer of at least {MIN_NODES}", nodes)
     require(is_integer(seed), "a seed must be an integer", seed)
     excuses = {
-        claim: one.reason
-        for one in contract.inherent
-        for claim in one.claims
-        if disturbance in one.disturbances
+        claim: limitation.reason
+        for limitation in contract.inherent
+        for claim in limitation.claims
+        if disturbance in limitation.disturbances
     }
     size = first = nodes // 2 if disturbance == "growth" else nodes
     if disturbance == "growth" and has_fixed_topology(protocol, contract):
@@ -82,22 +82,22 @@ def check_contract(
         cluster.kill(range(first, size))
         cell = Cell(cluster, contract)
         try:
-            found = _before(cell)
-            if all(found.values()):
+            verdicts = _before(cell)
+            if all(verdicts.values()):
                 DISTURBANCES[disturbance](cell)
-                found = _after(cell, disturbance, excuses)
+                verdicts = _after(cell, disturbance, excuses)
         except P2PError as error:
-            found = {"error": Verdict("the run completes", 0, 1, str(error))}
+            verdicts = {"error": Verdict("the run completes", 0, 1, str(error))}
         if not (running := no_crash(cluster)):
             return running
-    wrong = {claim: one for claim, one in found.items() if not one}
-    for claim, one in wrong.items():
+    wrong = {claim: verdict for claim, verdict in verdicts.items() if not verdict}
+    for claim, verdict in wrong.items():
         if claim not in excuses:
-            return one
-    for claim, one in wrong.items():
-        return replace(one, evidence={"inherent": excuses[claim]})
-    total = sum(one.total for one in found.values())
-    return Verdict("; ".join(CLAIMS[one] for one in found), total, total)
+            return verdict
+    for claim, verdict in wrong.items():
+        return replace(verdict, evidence={"inherent": excuses[claim]})
+    total = sum(verdict.total for verdict in verdicts.values())
+    return Verdict("; ".join(CLAIMS[claim] for claim in verdicts), total, total)
 
 
 def _before(cell: Cell) -> dict[str, Verdict]:
@@ -108,29 +108,29 @@ def _before(cell: Cell) -> dict[str, Verdict]:
         cluster.advance(SPREAD_S)
         if cell.contract.write is not None:
             cell.at_each(cell.write, cell.alive()[:MAX_WRITERS])
-        found = cell.judge_within(1.1 * cell.longest_timer_s() + cell.spread_s())
+        verdicts = cell.judge_within(1.1 * cell.longest_timer_s() + cell.spread_s())
     else:
-        found = cell.judge_within(cell.contract.within_s)
+        verdicts = cell.judge_within(cell.contract.within_s)
     return {
         f"{claim} before": replace(
-            one, claim=f"before the disturbance, {one.claim}", evidence={}
+            verdict, claim=f"before the disturbance, {verdict.claim}", evidence={}
         )
-        for claim, one in found.items()
-        if not one
+        for claim, verdict in verdicts.items()
+        if not verdict
     }
 
 
 def _after(cell: Cell, disturbance: str, excused: Container[str]) -> dict[str, Verdict]:
     """Check what the overlay delivers after the disturbance, and then what it costs."""
     contract = cell.contract
-    found = cell.judge_within(contract.within_s, excused)
+    verdicts = cell.judge_within(contract.within_s, excused)
     if contract.holds is not None:
-        found["copies"] = cell.judge_copies()
+        verdicts["copies"] = cell.judge_copies()
     if contract.max_idle_ratio is not None and cell.cluster.run.is_virtual:
-        found["idle"] = cell.judge_idle_traffic(contract.max_idle_ratio)
+        verdicts["idle"] = cell.judge_idle_traffic(contract.max_idle_ratio)
     if disturbance == "long-links" and contract.write is not None:
-        found["time"] = cell.judge_time()
-    return found
+        verdicts["time"] = cell.judge_time()
+    return verdicts
 
 
 def _find_contract(protocol: type[Any], name: str | None) -> Contract:
@@ -141,18 +141,25 @@ def _find_contract(protocol: type[Any], name: str | None) -> Contract:
     some = [contract for contract in contracts if name in (None, contract.name)]
     names = [contract.name for contract in contracts]
     require(len(some) == 1, f"name must be one of {names}", name)
-    [it] = some
-    is_whole = (it.write is None) == (it.read is None) and bool(it.write or it.check)
-    require(is_whole, "a contract needs write and read, or check", it)
-    validation.require_positive(within_s=it.within_s, age_s=it.age_s)
-    validation.require_counts(readers=1 if it.readers is None else it.readers)
-    if it.max_idle_ratio is not None:
-        validation.require_positive(max_idle_ratio=it.max_idle_ratio)
-    counts_copies = it.holds is not None and it.write is not None
-    is_whole = counts_copies or (it.holds is None and it.copies is None)
-    require(is_whole, "to count copies, a contract needs write, holds and copies", it)
-    for one in it.inherent:
-        for given, known in (one.disturbances, DISTURBANCES), (one.claims, CLAIMS):
-            is_known = bool(given) and set(given) <= set(known)
-            require(is_known, f"an Inherent lists some of {list(known)}", given)
-    return it
+    [chosen] = some
+    is_whole = (chosen.write is None) == (chosen.read is None) and bool(
+        chosen.write or chosen.check
+    )
+    require(is_whole, "a contract needs write and read, or check", chosen)
+    validation.require_positive(within_s=chosen.within_s, age_s=chosen.age_s)
+    validation.require_counts(readers=1 if chosen.readers is None else chosen.readers)
+    if chosen.max_idle_ratio is not None:
+        validation.require_positive(max_idle_ratio=chosen.max_idle_ratio)
+    counts_copies = chosen.holds is not None and chosen.write is not None
+    is_whole = counts_copies or (chosen.holds is None and chosen.copies is None)
+    require(
+        is_whole, "to count copies, a contract needs write, holds and copies", chosen
+    )
+    for limitation in chosen.inherent:
+        for listed, known in (
+            (limitation.disturbances, DISTURBANCES),
+            (limitation.claims, CLAIMS),
+        ):
+            is_known = bool(listed) and set(listed) <= set(known)
+            require(is_known, f"an Inherent lists some of {list(known)}", listed)
+    return chosen

@@ -175,9 +175,9 @@ class Cell:
         self, script: Callable[[Actor], Script], nodes: Iterable[int]
     ) -> dict[int, Any]:
         """Run a script at these nodes concurrently; return the results by node."""
-        futures = {one: self.begin(script, one) for one in nodes}
+        futures = {node: self.begin(script, node) for node in nodes}
         self.finish()
-        return {node: one.result() for node, one in futures.items()}
+        return {node: future.result() for node, future in futures.items()}
 
     def set_up(self, nodes: Iterable[int]) -> None:
         """Prepare new nodes."""
@@ -212,22 +212,22 @@ class Cell:
         contract = self.contract
         trace = self.cluster.trace
         self._first_record = trace.let_go + len(trace)
-        found = {"connected": check.connected(self.cluster)}
+        verdicts = {"connected": check.connected(self.cluster)}
         if contract.check is not None:
             results = self.at_each(self.check, self.alive())
             wrong = self._errors(sorted(results.items()), "")
-            found["views"] = _verdict("views", len(results), wrong)
+            verdicts["views"] = _verdict("views", len(results), wrong)
         if contract.write is None:
-            return found
+            return verdicts
         if contract.keeps_writes and self.writes:
-            found["kept"] = self._read_all("kept", list(self.writes))
+            verdicts["kept"] = self._read_all("kept", list(self.writes))
         results = self.at_each(self.write, self.alive()[:MAX_WRITERS])
         self.cluster.advance(spread_s)
         if refused := self._errors(results.items(), " cannot write"):
-            found["fresh"] = _verdict("fresh", len(results), refused)
+            verdicts["fresh"] = _verdict("fresh", len(results), refused)
         else:
-            found["fresh"] = self._read_all("fresh", list(results.values()))
-        return found
+            verdicts["fresh"] = self._read_all("fresh", list(results.values()))
+        return verdicts
 
     def judge_copies(self) -> Verdict:
         """Count the running nodes that store each write."""
@@ -237,8 +237,8 @@ class Cell:
 
         def holds_each(node: Actor) -> Script:
             held = []
-            for one in self.writes:
-                holds = yield from _run(contract, "holds", node, *one[1:])
+            for write in self.writes:
+                holds = yield from _run(contract, "holds", node, *write[1:])
                 held.append(bool(holds))
             return held
 
@@ -301,8 +301,10 @@ class Cell:
         return max([self.contract.age_s, *_timers_s(self.cluster.config)])
 
     def _errors(self, results: Iterable[tuple[int, Any]], what: str) -> list[str]:
-        errors = ((node, one) for node, one in results if isinstance(one, P2PError))
-        return [f"{self.cluster[node].name}{what}: {one}" for node, one in errors]
+        errors = (
+            (node, result) for node, result in results if isinstance(result, P2PError)
+        )
+        return [f"{self.cluster[node].name}{what}: {error}" for node, error in errors]
 
     def judge_within(
         self, seconds: float, excused: Container[str] = ()
@@ -318,9 +320,11 @@ class Cell:
         self.finish()
         while True:
             is_last = cluster.now() >= deadline_s
-            found = self.judge(spread_s)
-            if is_last or all(one or x in excused for x, one in found.items()):
-                return found
+            verdicts = self.judge(spread_s)
+            if is_last or all(
+                verdict or claim in excused for claim, verdict in verdicts.items()
+            ):
+                return verdicts
             spread_s = min(2 * spread_s, SPREAD_S)
             cluster.advance(1.0)
 
@@ -330,11 +334,13 @@ class Cell:
         wanted = self.contract.readers
         readers = max(wanted or len(nodes), len(nodes) // len(writes) + 1)
         turns = cycle(nodes)
-        todo = {one: list[_Write]() for one in nodes}
+        todo = {node: list[_Write]() for node in nodes}
         for write in writes:
-            others = (turn for turn in turns if turn != write.node)
-            for one in islice(others, min(readers, len(nodes) - (write.node in todo))):
-                todo[one].append(write)
+            others = (node for node in turns if node != write.node)
+            for reader in islice(
+                others, min(readers, len(nodes) - (write.node in todo))
+            ):
+                todo[reader].append(write)
         results = self.at_each(lambda node: self._read(todo[node.index], node), nodes)
         wrong = [text for node in sorted(results) for text in results[node]]
         return _verdict(claim, sum(map(len, todo.values())), wrong)
@@ -382,7 +388,7 @@ def _idle_level(
 
 
 def _sent_bytes(cluster: Cluster) -> int:
-    return sum(one.payload_bytes for one in cluster.counters.sent.values())
+    return sum(tally.payload_bytes for tally in cluster.counters.sent.values())
 
 
 def _timers_s(settings: Any) -> Iterator[float]:

@@ -39,7 +39,7 @@ LONG_LATENCY = Uniform(0.15, 0.2)
 def _outage(seconds: float, cell: Cell, node: int | None = None) -> None:
     nodes = cell.alive()
     node = nodes[0] if node is None else node
-    others = [one for one in nodes if one != node]
+    others = [peer for peer in nodes if peer != node]
     with cell.cluster.partition([[node], others]):
         cell.work(seconds, [node, others[0]])
 
@@ -82,7 +82,7 @@ def _grow(cell: Cell) -> None:
 
 def _leave(cell: Cell) -> None:
     cluster = cell.cluster
-    ring = sorted(cluster, key=lambda one: one.id)
+    ring = sorted(cluster, key=lambda node: node.id)
     first = cell.rng.randrange(len(ring))
     for node in (2 * ring)[first : first + min(6, len(ring) // 2)]:
         if is_public_method(cluster.protocol_class, "leave"):
@@ -160,12 +160,12 @@ def _nemesis_trial(protocol: type[Any], contract: Contract, nodes: int) -> Trial
         cell = Cell(cluster.wait_ready(), contract)
         cell.set_up(cell.alive())
         cell.judge(SPREAD_S)
-        seen: dict[str, list[tuple[Any, ...]]] = {}
+        args_by_verb: dict[str, list[tuple[Any, ...]]] = {}
         for call in cluster.history:
-            seen.setdefault(call.verb, []).append(call.args)
+            args_by_verb.setdefault(call.verb, []).append(call.args)
     calls = {
         verb: partial(lambda some, rng: rng.choice(some), some)
-        for verb, some in (seen or {"inspect": [()]}).items()
+        for verb, some in (args_by_verb or {"inspect": [()]}).items()
     }
     options: dict[str, Any] = {"link": LINK, **contract.options}
     return Trial(protocol, calls, [], nodes=nodes, chaos=Nemesis(), **options)

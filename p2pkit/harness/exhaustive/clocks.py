@@ -51,6 +51,6 @@ def _minimum_gaps(steps: Sequence[Transition]) -> Iterator[tuple[int, int, float
                 yield number, since, -wait_s
         if step.move.kind == "timer":
             node = step.move.node
-            for at in step.move.stimulus[1:]:
-                since, wait_s = due[node, step.before.nodes[node].timers[at].serial]
+            for index in step.move.stimulus[1:]:
+                since, wait_s = due[node, step.before.nodes[node].timers[index].serial]
                 yield since, number, wait_s

@@ -51,7 +51,7 @@ class Explorer:
     def _reset(self) -> None:
         self._earlier_work = self.work
         self.system = system = System(self._searched, self._tables, self._tracking)
-        self.properties = {one: set[State]() for one in properties_of(system)}
+        self.properties = {claim: set[State]() for claim in properties_of(system)}
         self.assumptions = [
             Assumption(assumption, system) for assumption in self.setup.assumptions
         ]
@@ -62,20 +62,20 @@ class Explorer:
         raise NotImplementedError
 
     def advance(self, work: int) -> Replayed | None:
-        """Go on for about this much work; return a violation as soon as one shows."""
+        """Continue for about this much work; return the first violation found."""
         until = self.work + work
         while self.work < until and not self.is_done:
             self._limits.check()
             try:
-                found = next(self._visits)
+                violation = next(self._visits)
             except StopIteration:
                 self.is_done = True
             except Untracked:
                 self._begin()
             else:
                 self.work = self._earlier_work + self.system.work
-                if found is not None:
-                    return found
+                if violation is not None:
+                    return violation
         return None
 
     def _is_assumed(self, state: State) -> bool:
@@ -136,16 +136,16 @@ class Exhaustive(Explorer):
             return []
         self._limits.check()
         system = self.system
-        found = []
+        successors = []
         is_at_rest = True  # whether only a call or a fault can change anything
         for move in system.moves(state):
             for _, after in system.outcomes(state, move):
                 if after != state:
-                    found.append(after)
+                    successors.append(after)
                     is_at_rest = is_at_rest and move.kind in EXTERNAL_STEPS
         if is_at_rest:
             self._stuck.examine(system, state, self._steps_to)
-        return found
+        return successors
 
     def _steps_to(self, state: State) -> list[Transition]:
         return [

@@ -81,7 +81,7 @@ class Fingerprinter:
         self, skipped: Iterable[Any] = (), named: frozenset[int] = frozenset()
     ) -> None:
         self._tokens: list[Any] = []  # scalars, and tuples that describe structure
-        self._seen = {id(one): (at, one) for at, one in enumerate(skipped)}
+        self._seen = {id(value): (index, value) for index, value in enumerate(skipped)}
         self._named = named
         self._end_numbers: list[int] = []  # of operations; ``first`` compares them
 
@@ -171,12 +171,12 @@ def _is_immutable(kind: type) -> bool:
 @cache
 def _reader_of(kind: type) -> Reader:
     """Return a reader of a class's built-in contents, its slots and its attributes."""
-    base = next(x for x in kind.__mro__ if x in _READERS or not _is_python(x))
+    base = next(cls for cls in kind.__mro__ if cls in _READERS or not _is_python(cls))
     read_contents = _READERS.get(base, _reduced)
     slots = [
         slot
-        for one in kind.__mro__[: kind.__mro__.index(base)]
-        for slot in vars(one).values()
+        for cls in kind.__mro__[: kind.__mro__.index(base)]
+        for slot in vars(cls).values()
         if isinstance(slot, MemberDescriptorType)
     ]
     if not (slots or kind.__dictoffset__):
@@ -299,30 +299,30 @@ def _items(mapping: Any) -> Iterable[Any]:
 _READERS: dict[type, Reader] = {
     object: lambda _: (),
     msgspec.Struct: lambda _: (),  # its fields are slots
-    int: lambda one: (int.__int__(one),),
-    float: lambda one: (float.__float__(one),),
-    str: lambda one: (str.__str__(one),),
-    bytes: lambda one: (bytes.hex(one),),
-    bytearray: lambda one: (bytearray.hex(one),),
+    int: lambda number: (int.__int__(number),),
+    float: lambda number: (float.__float__(number),),
+    str: lambda text: (str.__str__(text),),
+    bytes: lambda data: (bytes.hex(data),),
+    bytearray: lambda data: (bytearray.hex(data),),
     tuple: tuple.__iter__,
     list: list.__iter__,
     set: set.__iter__,
     frozenset: frozenset.__iter__,
-    deque: lambda one: (one.maxlen, *deque.__iter__(one)),
+    deque: lambda queue: (queue.maxlen, *deque.__iter__(queue)),
     dict: _items,
-    defaultdict: lambda one: (one.default_factory, *_items(one)),
-    OrderedDict: lambda one: tuple(OrderedDict.items(one)),
+    defaultdict: lambda mapping: (mapping.default_factory, *_items(mapping)),
+    OrderedDict: lambda mapping: tuple(OrderedDict.items(mapping)),
     FunctionType: _function,
-    MethodType: lambda one: (one.__func__, one.__self__),
-    BuiltinFunctionType: lambda one: (one.__qualname__, one.__self__),
-    partial: lambda one: (one.func, one.args, one.keywords),
+    MethodType: lambda method: (method.__func__, method.__self__),
+    BuiltinFunctionType: lambda function: (function.__qualname__, function.__self__),
+    partial: lambda function: (function.func, function.args, function.keywords),
     CellType: _cell,
     CoroutineType: _checked_frame,
     GeneratorType: _checked_frame,
     FrameType: lambda _: (),
     TracebackType: lambda _: (),
-    weakref.ref: lambda one: (one(),),
-    itertools.count: lambda one: (repr(one),),
+    weakref.ref: lambda reference: (reference(),),
+    itertools.count: lambda counter: (repr(counter),),
     MappingProxyType: gc.get_referents,
     type({}.keys()): gc.get_referents,
     type({}.values()): gc.get_referents,
@@ -333,14 +333,16 @@ _READERS: dict[type, Reader] = {
 @lru_cache(maxsize=8)
 def global_ids(protocol: type) -> frozenset[int]:
     """Return the ids of the attributes of a class, and of its methods' globals."""
-    attributes = [one for base in protocol.__mro__ for one in vars(base).values()]
+    attributes = [
+        attribute for base in protocol.__mro__ for attribute in vars(base).values()
+    ]
     methods = [getattr(attribute, "__wrapped__", attribute) for attribute in attributes]
     modules = (
         method.__globals__ for method in methods if isinstance(method, FunctionType)
     )
-    found = [*attributes, *(one for module in modules for one in module.values())]
+    values = [*attributes, *(value for module in modules for value in module.values())]
     by_identity: Any = object.__eq__
-    sentinels = [one for one in found if type(one).__eq__ is by_identity]
+    sentinels = [value for value in values if type(value).__eq__ is by_identity]
     _CONSTANTS.update((id(sentinel), sentinel) for sentinel in sentinels)
     return frozenset(map(id, sentinels))
 
@@ -348,16 +350,16 @@ def global_ids(protocol: type) -> frozenset[int]:
 def hidden_state(functions: Iterable[Any]) -> list[bytes]:
     """Return fingerprints of some functions, and of the global containers they name."""
     roots = []
-    found = []
-    for one in functions:
-        function = getattr(one, "__wrapped__", one)
+    digests = []
+    for wrapper in functions:
+        function = getattr(wrapper, "__wrapped__", wrapper)
         names = function.__code__.co_names if isinstance(function, FunctionType) else ()
         used = (function.__globals__.get(name) for name in names)
-        roots += [one, *(x for x in used if isinstance(x, _CONTAINERS))]
+        roots += [wrapper, *(value for value in used if isinstance(value, _CONTAINERS))]
     for root in roots:
         with suppress(Opaque):
-            found.append(Fingerprinter().digest(root))
-    return found
+            digests.append(Fingerprinter().digest(root))
+    return digests
 
 
 class Value:

@@ -51,18 +51,19 @@ def is_open(given: Mapping[str, Any]) -> bool:
 
 def rungs(goal: Bounds, given: Mapping[str, Any]) -> list[Bounds]:
     """Return the bounds to search besides `goal`; each keeps the `given` ones."""
-    found = list[Bounds]()
+    distinct = list[Bounds]()
     for rung in RUNGS:
         bounds = _bounds_of(rung, goal, given)
-        if bounds != goal and bounds not in found:
-            found.append(bounds)
-    return found
+        if bounds != goal and bounds not in distinct:
+            distinct.append(bounds)
+    return distinct
 
 
 def widest(goal: Bounds, given: Mapping[str, Any], chaos: Any = None) -> Bounds:
     """Return the bounds of the random walks.
 
-    A protocol need not survive more restarts than its trial's `Chaos` has kills.
+    Restarts are limited to the number of kills in the trial's `Chaos`, since the
+    protocol need not survive more.
     """
     calls, late, timers, restarts = WALKS
     if isinstance(chaos, Chaos):
@@ -102,9 +103,9 @@ def _sizes(bounds: Bounds) -> tuple[float, ...]:
 
 def highest(completed: Iterable[Bounds]) -> tuple[Bounds, ...]:
     """Return the rungs that no other one covers."""
-    found = list(completed)
+    candidates = list(completed)
     return tuple(
-        one
-        for one in found
-        if not any(other != one and covers(other, one) for other in found)
+        bounds
+        for bounds in candidates
+        if not any(other != bounds and covers(other, bounds) for other in candidates)
     )

@@ -60,15 +60,17 @@ class Log:
                 )
             elif kind == "end":
                 slot, outcome, result = fields
-                at = pending.pop((node, slot))
+                index = pending.pop((node, slot))
                 end: Any = (inf, 0) if outcome == "unknown" else (at_s, number)
-                call = replace(calls[at], outcome=outcome, result=copied(result.value))
-                calls[at] = replace(call, ended_s=end[0], ended_seq=end[1])
+                call = replace(
+                    calls[index], outcome=outcome, result=copied(result.value)
+                )
+                calls[index] = replace(call, ended_s=end[0], ended_seq=end[1])
         return calls
 
     def is_waiting(self, node: int) -> bool:
         """Return whether a call of a node is pending."""
-        kinds = [output[0] for _, at, _, output in self._entries() if at == node]
+        kinds = [output[0] for _, owner, _, output in self._entries() if owner == node]
         return kinds.count("begin") > kinds.count("end")
 
     def records(self, names: list[str]) -> Iterator[Record]:

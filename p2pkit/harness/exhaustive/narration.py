@@ -45,7 +45,11 @@ def _request_behind(
     _, node, (kind, *details), *_ = step.move
     tids = []
     if kind == "timer":
-        tids = [x for at in details for x in step.before.nodes[node].timers[at].tids]
+        tids = [
+            tid
+            for index in details
+            for tid in step.before.nodes[node].timers[index].tids
+        ]
     elif kind == "receive" and isinstance(reply := decoded(setup, details[1]), Reply):
         tids = [reply.tid]
     known = [requests[node, tid] for tid in tids if (node, tid) in requests]

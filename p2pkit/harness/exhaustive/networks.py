@@ -31,9 +31,9 @@ class AnyOrder:
 
     def deliveries(self, state: InFlight) -> Iterator[Delivery]:
         """Yield the steps that the network can take."""
-        for at, message in enumerate(state):
-            if not at or message != state[at - 1]:
-                yield Delivery("receive", message, state[:at] + state[at + 1 :])
+        for index, message in enumerate(state):
+            if not index or message != state[index - 1]:
+                yield Delivery("receive", message, state[:index] + state[index + 1 :])
 
     def is_urgent(self, state: InFlight) -> bool:
         """Return whether the next step must be one of the network."""
@@ -73,8 +73,8 @@ class Duplicating(AnyOrder):
         if state not in self._deliveries:
             ever, waiting = state
             self._deliveries[state] = [
-                Delivery("receive", one, (ever, self._shared(waiting - {one})))
-                for one in sorted(ever)
+                Delivery("receive", message, (ever, self._shared(waiting - {message})))
+                for message in sorted(ever)
             ]
         return iter(self._deliveries[state])
 

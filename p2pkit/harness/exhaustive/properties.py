@@ -292,10 +292,12 @@ class Property:
         if self.unsupported:
             return None
         try:
-            found = self._tree.get(None)
-            while type(found) is _Branch:
-                found = found.below.get(_answer(self._system, state, found.question))
-            return self._evaluate(state) if found is None else found
+            subtree = self._tree.get(None)
+            while type(subtree) is _Branch:
+                subtree = subtree.below.get(
+                    _answer(self._system, state, subtree.question)
+                )
+            return self._evaluate(state) if subtree is None else subtree
         except (Unsupported, NotInSearch) as error:
             name = getattr(self._claim, "__qualname__", "a property").partition(".")[0]
             self.unsupported = f"Cannot check {name}: {error}."
@@ -359,7 +361,7 @@ def properties_of(system: System) -> list[Property]:
     """Return a trial's invariants, then its other properties."""
     trial = system.setup.trial
     return [
-        *(Property(one, system, is_invariant=True) for one in trial.always),
+        *(Property(invariant, system, is_invariant=True) for invariant in trial.always),
         *(Property(claim, system, is_invariant=False) for claim in trial.claims),
     ]
 

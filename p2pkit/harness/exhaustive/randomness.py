@@ -84,10 +84,10 @@ class ModelRandom(random.Random):
             return self.getrandbits(n.bit_length() + 32) % n
         if n > MAX_OPTIONS or not self._can_choose():
             return self._draw(53) % n
-        at = len(self.options)
+        index = len(self.options)
         choices = self._choices or ()
         self.options.append(n)
-        return choices[at] % n if at < len(choices) else 0
+        return choices[index] % n if index < len(choices) else 0
 
     def _can_choose(self) -> bool:
         return self._choices is not None and len(self.options) < MAX_CHOICES

@@ -60,9 +60,12 @@ def _follow(system: System, keys: Sequence[str]) -> Replayed:
     properties = properties_of(system)
     state = system.first
     steps = list[Transition]()
-    invariants = [one for one in properties if one.is_invariant]
+    invariants = [claim for claim in properties if claim.is_invariant]
     while True:
-        verdicts = crash_verdict(system, state), *(x.verdict(state) for x in invariants)
+        verdicts = (
+            crash_verdict(system, state),
+            *(claim.verdict(state) for claim in invariants),
+        )
         for verdict in filter(fails, verdicts):
             return Replayed(steps, verdict, [])
         if len(steps) == len(keys):
@@ -77,7 +80,7 @@ def _follow(system: System, keys: Sequence[str]) -> Replayed:
             is_lossy = _loses_messages(system, state)
             return Replayed(steps, claim.verdict(last), settling, "", is_lossy)
     return Replayed(
-        steps, None, [], " ".join(x.unsupported for x in properties).strip()
+        steps, None, [], " ".join(claim.unsupported for claim in properties).strip()
     )
 
 

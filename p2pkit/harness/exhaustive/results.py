@@ -175,22 +175,22 @@ class Exploration:
         return f"COMPLETE: no violation within these bounds ({states})."
 
     def _repr_html_(self) -> str:
-        found = self.counterexample
-        diagram = found.diagram()._repr_html_() if found else ""
+        counterexample = self.counterexample
+        diagram = counterexample.diagram()._repr_html_() if counterexample else ""
         return f'<pre style="white-space: pre-wrap">{escape(repr(self))}</pre>{diagram}'
 
 
 def save(result: Exploration, path: Path, command: str) -> None:
     """Write the page of a counterexample; `command` is the way to replay it."""
-    found = result.counterexample
-    assert found is not None
-    diagram = found.diagram()
+    counterexample = result.counterexample
+    assert counterexample is not None
+    diagram = counterexample.diagram()
     texts = [arrow.text for arrow in diagram.diagram.arrows]
-    title = f"Violated property: {found.verdict.claim}"
+    title = f"Violated property: {counterexample.verdict.claim}"
     stored = {
         "version": VERSION,
         "bounds": repr(result.bounds.in_effect()),
-        "steps": [step.key for step in found._run.steps],
+        "steps": [step.key for step in counterexample._run.steps],
     }
     wrap = '<pre style="white-space: pre-wrap">'
     above = f"<h1>{escape(title)}</h1>{wrap}{escape(repr(result))}</pre>"
@@ -204,8 +204,8 @@ def read(path: Path) -> tuple[Bounds, list[str], int] | None:
     """Return a page's bounds, steps and version, or None if it is another report."""
     with os_errors_as(LabError, f"cannot read the report {path}"):
         text = path.read_text(encoding="utf-8", errors="replace")
-    _, found, rest = text.partition(BEGIN)
-    if not found:
+    _, marker, rest = text.partition(BEGIN)
+    if not marker:
         return None
     with_errors = KeyError, SyntaxError, TypeError, ValueError
     try:

@@ -178,7 +178,7 @@ class _Search:
                 self._limits.share = 1.0
                 self._add_walker(self._setup.bounds)
                 with suppress(CutOff):
-                    self._take((one, TURN) for one in cycle(self._walkers))
+                    self._take((walker, TURN) for walker in cycle(self._walkers))
         except KeyboardInterrupt as error:
             if isinstance(error, watchdog.Stuck):
                 raise
@@ -218,7 +218,7 @@ class _Search:
         yield from ((walker, 4 * TURN) for walker in self._walkers)
 
     def _is_covered(self, bounds: Bounds) -> bool:
-        return any(ladder.covers(one, bounds) for one in self._completed)
+        return any(ladder.covers(completed, bounds) for completed in self._completed)
 
     def _take(self, turns: Iterator[tuple[Explorer, int]]) -> None:
         """Take turns until one finds a violation."""
@@ -317,11 +317,11 @@ def _reached(tables: list[NodeTable]) -> frozenset[tuple[str, str]]:
 
 
 def _undecided(explorer: Explorer) -> Iterator[str]:
-    """Yield the reasons why an explorer's states show nothing."""
+    """Yield the reasons why an explorer's search is inconclusive."""
     if explorer.system.first in explorer.excluded:
         yield "An assumption is false in the first state, so no run is left."
         return
-    yield from (one.unsupported or one.undecided for one in explorer.properties)
+    yield from (claim.unsupported or claim.undecided for claim in explorer.properties)
     groups = {group for group, _ in explorer.system.reached}
     if explorer.setup.bounds.calls and "ok" not in groups:
         yield "No call succeeded: raise the bounds."

@@ -52,7 +52,7 @@ class Setup(NamedTuple):
 
     def contacts(self, node: int, running: Sequence[int]) -> tuple[Address, ...]:
         """Return the addresses that a node joins through."""
-        others = [one for one in running if one != node][:BOOTSTRAP_PEERS]
+        others = [peer for peer in running if peer != node][:BOOTSTRAP_PEERS]
         peers = others if self.adjacency is None else self.adjacency[node]
         return tuple(self.specs[peer].me.address for peer in peers)
 

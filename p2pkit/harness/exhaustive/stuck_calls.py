@@ -108,7 +108,9 @@ class StuckCalls:
 
 
 def _pending(state: State) -> Pending:
-    return {(at, slot) for at, own in enumerate(state.nodes) for slot, _ in own.calls}
+    return {
+        (node, slot) for node, own in enumerate(state.nodes) for slot, _ in own.calls
+    }
 
 
 def _describe(node: str, verb: str, run: list[str]) -> str:

@@ -151,10 +151,10 @@ class System:
     def _immediate_timers(self, state: State) -> Iterator[Move]:
         """Yield the timers without a delay, which even a prompt message may follow."""
         for node, own in enumerate(state.nodes):
-            for at, timer in enumerate(own.timers):
+            for index, timer in enumerate(own.timers):
                 if timer.can_be_next and not timer.delay_s:
                     yield Move(
-                        "timer", node, ("timer", at), state.network, state.budget
+                        "timer", node, ("timer", index), state.network, state.budget
                     )
 
     def _early_timers(self, state: State) -> Iterator[Move]:
@@ -162,12 +162,12 @@ class System:
         _, network, _, budget = state
         spent = Budget(budget.calls, budget.timers - 1, *budget[2:])
         for node, own in enumerate(state.nodes):
-            for at, timer in enumerate(own.timers):
+            for index, timer in enumerate(own.timers):
                 if timer.can_be_next and (budget.timers or not timer.delay_s):
                     left = spent if timer.delay_s else budget
-                    yield Move("timer", node, ("timer", at), network, left)
+                    yield Move("timer", node, ("timer", index), network, left)
                     if timer.companions:
-                        together = "timer", at, *timer.companions
+                        together = "timer", index, *timer.companions
                         yield Move("timer", node, together, network, left)
 
     def _punctual_timers(self, state: State, end_s: float) -> Iterator[Move]:
@@ -177,16 +177,18 @@ class System:
         tick_s = self.bounds.tick_s or inf
         timers = _next_timers(state)
         due = [
-            (node, at)
+            (node, index)
             for node, own in enumerate(state.nodes)
-            for at, timer in enumerate(own.timers)
+            for index, timer in enumerate(own.timers)
             if timer.due_s <= own.now_s and timer.can_be_next
         ]
-        for node, at in due:
-            yield Move("timer", node, ("timer", at), network, budget)
+        for node, index in due:
+            yield Move("timer", node, ("timer", index), network, budget)
         if now_s < end_s and all(wait_s > 0 for wait_s, *_ in timers):
             ticks = floor((now_s - self.began_s) / tick_s + 1e-6) + 1
-            times_s = [state.nodes[node].timers[at].due_s for _, node, at in timers]
+            times_s = [
+                state.nodes[node].timers[index].due_s for _, node, index in timers
+            ]
             next_s = min(end_s, self.began_s + ticks * tick_s, *times_s)
             yield Move("clock", 0, ("clock", next_s), network, budget)
 
@@ -227,7 +229,7 @@ class System:
         own = nodes[node]
         if kind == "hold" or (stimulus[0] == "receive" and own.status != ALIVE):
             return [(None, State(nodes, network, log, budget))]
-        found: list[tuple[Reaction | None, State]] = []
+        outcomes: list[tuple[Reaction | None, State]] = []
         for reaction in own.reactions.get(stimulus) or self._run(node, own, stimulus):
             changed, sent, outputs, _, reached = reaction
             self._coverages.add(reached)
@@ -239,8 +241,8 @@ class System:
                 self._logged(log, node, changed, outputs) if outputs else log,
                 budget,
             )
-            found.append((reaction, after))
-        return found
+            outcomes.append((reaction, after))
+        return outcomes
 
     def _run(self, node: int, own: NodeState, stimulus: Input) -> list[Reaction]:
         table = self.tables[node]
@@ -297,14 +299,14 @@ class System:
             state = after
 
     def _next_in_time(self, state: State, until_s: float) -> Move | None:
-        """Return the next timer if it is due, or else the step of the clocks to it."""
+        """Return the step that fires a due timer, or else advances the clocks."""
         move = partial(Move, network=self.network.empty, budget=state.budget)
-        wait_s, node, at = min(_next_timers(state), default=(inf, 0, 0))
+        wait_s, node, index = min(_next_timers(state), default=(inf, 0, 0))
         left_s = until_s - state.nodes[0].now_s
         if wait_s <= 0:
-            return move("timer", node, ("timer", at))
+            return move("timer", node, ("timer", index))
         if wait_s < left_s:
-            return move("clock", node, ("clock", state.nodes[node].timers[at].due_s))
+            return move("clock", node, ("clock", state.nodes[node].timers[index].due_s))
         return move("clock", 0, ("clock", until_s)) if 0 < left_s < inf else None
 
     def _warm_up(self) -> State:
@@ -354,7 +356,10 @@ def _have_joined(state: State) -> bool:
 def _next_timers(state: State) -> list[tuple[float, int, int]]:
     """Return the wait for each node's earliest timer, the node, and the timer."""
     return [
-        min((one.due_s - own.now_s, node, at) for at, one in enumerate(own.timers))
+        min(
+            (timer.due_s - own.now_s, node, index)
+            for index, timer in enumerate(own.timers)
+        )
         for node, own in enumerate(state.nodes)
         if own.timers
     ]

@@ -73,7 +73,9 @@ class NodeState:
         self.crash: Crashed | None = node.crash
         timers = node.ctx.timers
         self.now_s = timers.now_s
-        self.timers = tuple(_facts_of(timers, at) for at in range(len(timers.pending)))
+        self.timers = tuple(
+            _facts_of(timers, index) for index in range(len(timers.pending))
+        )
         self.calls = tuple(node.calls.items())
         self.reactions: dict[Input, list[Reaction]] = {}
         self.answers: dict[Hashable, Value] = {}
@@ -114,19 +116,21 @@ class NodeTable:
 
     def reactions(self, state: NodeState, stimulus: Input) -> list[Reaction]:
         """Return the reaction to an input for each outcome of its random choices."""
-        found = state.reactions.get(stimulus)
-        if found is None:
-            found = state.reactions[stimulus] = list(self._branches(state, stimulus))
-        return found
+        reactions = state.reactions.get(stimulus)
+        if reactions is None:
+            reactions = state.reactions[stimulus] = list(
+                self._branches(state, stimulus)
+            )
+        return reactions
 
     def _branches(self, state: NodeState, stimulus: Input) -> Iterator[Reaction]:
         prefixes: list[Choices] = [()]
         for prefix in prefixes:
             reaction, options = self._run(state, stimulus, prefix)
             yield reaction
-            for at in range(len(prefix), len(options)):
-                before = reaction.choices[:at]
-                prefixes += ((*before, other) for other in range(1, options[at]))
+            for index in range(len(prefix), len(options)):
+                before = reaction.choices[:index]
+                prefixes += ((*before, other) for other in range(1, options[index]))
 
     def _run(
         self, state: NodeState, stimulus: Input, prefix: Choices
@@ -170,12 +174,12 @@ class NodeTable:
         `query` is the method's name, and its positional and keyword arguments. A call
         ``returns``, ``raises`` or ``waits``.
         """
-        found = state.answers.get(query)
-        if found is None:
+        answer = state.answers.get(query)
+        if answer is None:
             verb, arguments = query
             node = self._take(state)
             node.ctx.sent = []
-            found = state.answers[query] = Value(_call(node, verb, *arguments.value))
+            answer = state.answers[query] = Value(_call(node, verb, *arguments.value))
             if verb in READ_ONLY_METHODS:
                 self._keep(state, node)
                 self._inspected.add(state)
@@ -183,14 +187,14 @@ class NodeTable:
                 self._keep(state, node)
             else:
                 node.close()
-        return found
+        return answer
 
     def read(self, state: NodeState, look: Callable[[Any], Any]) -> Any:
-        """Return what a function, which changes nothing, reads from a node."""
+        """Apply a read-only function to a node, and return its result."""
         node = self._take(state)
-        found = look(node)
+        value = look(node)
         self._keep(state, node)
-        return found
+        return value
 
     def close(self) -> None:
         """End the tasks of the nodes that are kept."""

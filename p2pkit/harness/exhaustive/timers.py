@@ -112,8 +112,10 @@ class Timers:
         """Return whether a timer can fire before all the others."""
         slack = self._slack(index)
         timer = self.pending[index]
-        tied = (self.pending[at] for at in range(index) if not slack[at])
-        return min(slack) >= 0 and not any(x.keeps_order_with(timer) for x in tied)
+        tied = (self.pending[earlier] for earlier in range(index) if not slack[earlier])
+        return min(slack) >= 0 and not any(
+            other.keeps_order_with(timer) for other in tied
+        )
 
     def companions(self, index: int) -> tuple[int, ...]:
         """Return the newer deadlines that may expire at one moment with this timer."""
@@ -121,12 +123,12 @@ class Timers:
         if not isinstance(first, Deadline):
             return ()
         return tuple(
-            at
-            for at, timer in enumerate(self.pending)
-            if at > index
+            later
+            for later, timer in enumerate(self.pending)
+            if later > index
             and isinstance(timer.call, Deadline)
             and timer.call.due_s == first.due_s
-            and min(self._slack(at)) >= 0
+            and min(self._slack(later)) >= 0
         )
 
     def _slack(self, index: int) -> list[int]:
@@ -158,13 +160,15 @@ class Timers:
 
     def end_step(self) -> None:
         """Drop the timers that have ended, and let time pass until any one is due."""
-        kept = [at for at, timer in enumerate(self.pending, 1) if timer.call]
+        kept = [number for number, timer in enumerate(self.pending, 1) if timer.call]
         if len(kept) < len(self.pending):
-            self.pending = [self.pending[at - 1] for at in kept]
+            self.pending = [self.pending[number - 1] for number in kept]
             kept.insert(0, 0)
             self._zone = [[self._zone[a][b] for b in kept] for a in kept]
         if self.pending:
-            self._zone[0] = [min(x) for x in zip(*self._zone[1:], strict=True)]
+            self._zone[0] = [
+                min(column) for column in zip(*self._zone[1:], strict=True)
+            ]
             self._zone[0][0] = 0
 
 

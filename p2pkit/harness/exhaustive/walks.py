@@ -196,7 +196,7 @@ class Walker(Explorer):
             return
         weights = _Weights(rng, state)
         copies = rng.choice(DUPLICATE_PROBABILITIES) * self.setup.bounds.duplicates
-        invariants = [one for one in self.properties if one.is_invariant]
+        invariants = [claim for claim in self.properties if claim.is_invariant]
         for _ in range(rng.choice(LENGTHS)):
             if (move := weights.choose(state, list(system.moves(state)))) is None:
                 return
@@ -231,11 +231,11 @@ class Walker(Explorer):
                 steps = steps[:-1]
             # First the other steps, as each takes its messages with it.
             for skips_messages in (True, False, False):
-                for at in reversed(range(len(steps))):
+                for index in reversed(range(len(steps))):
                     self._limits.check()
-                    if skips_messages and steps[at].move.kind == "receive":
+                    if skips_messages and steps[index].move.kind == "receive":
                         continue
-                    shorter = self._without(steps, at)
+                    shorter = self._without(steps, index)
                     if not (shorter and self._is_suspect(shorter[-1].after)):
                         continue
                     if not is_punctual or clocks.are_timers_punctual(shorter):
@@ -243,7 +243,7 @@ class Walker(Explorer):
         return steps
 
     def _without(self, steps: list[Transition], at: int) -> list[Transition]:
-        """Return a run without one step, and those that then cannot be taken."""
+        """Return a run without one step, and without the steps that depend on it."""
         shorter = steps[:at]
         state = steps[at].before
         for wanted in steps[at + 1 :]:

@@ -71,9 +71,11 @@ class DrawnCalls:
             left, used = state
             choices = self._inputs if left else ()
             self._next[state] = [
-                NextCall(node, one, (left - 1, max(used, at + (len(inputs) > 1))))
+                NextCall(
+                    node, stimulus, (left - 1, max(used, index + (len(inputs) > 1)))
+                )
                 for inputs in choices
-                for at, one in enumerate(inputs[: used + 1])
+                for index, stimulus in enumerate(inputs[: used + 1])
                 for node in range(self._nodes)
             ]
         return self._next[state]
@@ -82,12 +84,12 @@ class DrawnCalls:
 def _distinct_inputs(
     verb: str, draw: Callable[[Rng], Any] | None, calls: int, seed: int, bind: Bind
 ) -> list[Input]:
-    found: dict[Input, None] = {}
+    inputs: dict[Input, None] = {}
     for attempt in range(calls + MAX_DRAWS):
-        found[bind(verb, draw_args(draw, seeded(seed, "arguments", attempt)))] = None
-        if len(found) == calls:
+        inputs[bind(verb, draw_args(draw, seeded(seed, "arguments", attempt)))] = None
+        if len(inputs) == calls:
             break
-    return list(found)
+    return list(inputs)
 
 
 class ListedCalls:
@@ -110,9 +112,9 @@ class ListedCalls:
         """Return the calls that may come next."""
         if state not in self._next:
             self._next[state] = [
-                NextCall(call[0], call[1], state[:at] + state[at + 1 :])
-                for at, call in enumerate(state)
-                if call not in state[:at]
+                NextCall(call[0], call[1], state[:index] + state[index + 1 :])
+                for index, call in enumerate(state)
+                if call not in state[:index]
             ]
         return self._next[state]
 

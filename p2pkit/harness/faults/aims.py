@@ -96,11 +96,11 @@ class Aim(msgspec.Struct, frozen=True):
         wanted = 'node must be a state such as {"role": "leader"}, a function, an index'
         require(is_node or node == "peer", f'{wanted} or "peer"', node)
         for name in ("at_s", "until_s", "delay_s", "lasts_s"):
-            given = getattr(self, name)
-            is_choice = name in ("delay_s", "lasts_s") and isinstance(given, tuple)
-            some = given if is_choice and given else (given,)
-            is_time = all(is_number(one) and one >= 0 for one in some)
-            require(is_time, f"{name} must be a number of seconds, at least 0", given)
+            setting = getattr(self, name)
+            is_choice = name in ("delay_s", "lasts_s") and isinstance(setting, tuple)
+            some = setting if is_choice and setting else (setting,)
+            is_time = all(is_number(seconds) and seconds >= 0 for seconds in some)
+            require(is_time, f"{name} must be a number of seconds, at least 0", setting)
         is_count = self.times is None or (is_integer(self.times) and self.times > 0)
         require(is_count, "times must be an integer above 0, or None", self.times)
         is_share = is_number(self.probability) and 0 < self.probability <= 1
@@ -191,8 +191,10 @@ class AimInjector:
 
     def hits_among(self, struck: Sequence[Step]) -> list[bool]:
         """Return whether each aim injected one of the faults that had an effect."""
-        begun = [Step(one.at_s, one.do, one.args) for one in struck]  # no duration yet
-        return [any(one in begun for one in own) for own in self._injected]
+        begun = [
+            Step(step.at_s, step.do, step.args) for step in struck
+        ]  # no duration yet
+        return [any(step in begun for step in own) for own in self._injected]
 
     def _schedule(self, at_s: float, call: Callable[..., None], *args: Any) -> None:
         ScheduleRunner(self.run, [(at_s, partial(call, *args))], self._began_s)
@@ -246,7 +248,7 @@ class AimInjector:
         if aim.node == "peer" and peer is not None:
             return peer
         alive = (record.index for record in self.run.records if record.state == "alive")
-        fitting = [one for one in alive if self._matches(aim.node, one, node)]
+        fitting = [index for index in alive if self._matches(aim.node, index, node)]
         return self.rng.choice(fitting) if fitting else None
 
     def _matches(self, wanted: Any, index: int, trigger: int | None) -> bool:
@@ -259,13 +261,13 @@ class AimInjector:
             state = self.run.details(record)
         if callable(wanted):
             return bool(wanted(state))
-        found = {name: state[name] for name in wanted if name in state}
-        return bool(plain_data(found) == plain_data(dict(wanted)))
+        actual = {name: state[name] for name in wanted if name in state}
+        return bool(plain_data(actual) == plain_data(dict(wanted)))
 
     def _arguments(self, aim: Aim, victim: int, peer: int | None) -> tuple[Any, ...]:
         fault = FAULTS[aim.do]
         rng = self.rng
-        rest = [one for one in range(len(self.run.records)) if one != victim]
+        rest = [index for index in range(len(self.run.records)) if index != victim]
         nodes = [victim][: fault.nodes]
         if fault.nodes is None:
             others = min(aim.others, max(0, len(rest) - 1))
@@ -285,9 +287,13 @@ class AimInjector:
         records = self.run.records
         if fault.takes_node_down:
             down = {record.index for record in records if record.state != "alive"}
-            active = (self.steps[one.index] for one in self._active.values())
-            due = (one for one in active if FAULTS[one.do].waits_for_sync)
-            down |= {one.nodes[0] for one in due}  # or about to be
+            active = (
+                self.steps[active_fault.index] for active_fault in self._active.values()
+            )
+            due = (
+                injected for injected in active if FAULTS[injected.do].waits_for_sync
+            )
+            down |= {injected.nodes[0] for injected in due}  # or about to be
             if len(down) >= self.at_once or step.nodes[0] in down:
                 return
         if fault.copies_messages and self.run.is_virtual:
@@ -295,7 +301,9 @@ class AimInjector:
                 return
             pair = tuple(records[node].address for node in reversed(step.nodes))
             in_flight = simulation_of(self.run).scheduler.deliveries()
-            self._copies_left -= len({id(x[4]) for x in in_flight if x[2:4] == pair})
+            self._copies_left -= len(
+                {id(delivery[4]) for delivery in in_flight if delivery[2:4] == pair}
+            )
         self._injected[number].append(step)
         self.hits[number] += 1
         self.steps.append(step)

@@ -131,19 +131,26 @@ class _FolderDisk(Durability):
     def _scan(self) -> Listing:
         listing: Listing = {}
         directories = {self._folder: ROOT}
-        for name, one in list_folder(self._folder).items():  # parents come first
+        for name, content in list_folder(self._folder).items():  # parents come first
             path = self._folder / name
             key = directories[path.parent], path.name
-            if one is None:
+            if content is None:
                 known = self._directories.get(path.stat().st_ino)
                 listing[key] = directories[path] = known or Directory()
             else:
-                listing[key] = self._file_at(one) if isinstance(one, Path) else one
+                listing[key] = (
+                    self._file_at(content) if isinstance(content, Path) else content
+                )
         # Removed directories are forgotten, since their inodes are reused.
-        self._directories = {x.stat().st_ino: one for x, one in directories.items()}
+        self._directories = {
+            location.stat().st_ino: directory
+            for location, directory in directories.items()
+        }
         # Not by name: `tempfile` draws names that no seed determines.
-        ages: dict[Any, int] = {x: age for age, x in enumerate(self._files.values())}
-        return dict(sorted(listing.items(), key=lambda one: ages.get(one[1], -1)))
+        ages: dict[Any, int] = {
+            file: age for age, file in enumerate(self._files.values())
+        }
+        return dict(sorted(listing.items(), key=lambda pair: ages.get(pair[1], -1)))
 
     def _file_at(self, path: Path) -> File:
         if (inode := path.stat().st_ino) not in self._files:

@@ -96,8 +96,10 @@ class Chaos(msgspec.Struct, frozen=True, kw_only=True):
                 most_s = until_s * 0.9 - at_s
                 drawn_s = self.lasts_s * MIN_DURATION_RATIO ** rng.random()
                 lasts_s = round(min(drawn_s, most_s), 6)
-                meanwhile = {x for a, b, x in down if a <= at_s + lasts_s and at_s <= b}
-                free = [one for one in range(nodes) if one not in meanwhile]
+                meanwhile = {
+                    node for a, b, node in down if a <= at_s + lasts_s and at_s <= b
+                }
+                free = [node for node in range(nodes) if node not in meanwhile]
                 if fault.takes_node_down and (
                     len(meanwhile) >= self.at_once or not free
                 ):
@@ -112,10 +114,10 @@ class Chaos(msgspec.Struct, frozen=True, kw_only=True):
 
 def _faults_by_option() -> dict[str, list[Fault]]:
     """Return the kinds of fault that each parameter of a `Chaos` counts."""
-    found: dict[str, list[Fault]] = {}
+    by_option: dict[str, list[Fault]] = {}
     for fault in FAULTS.values():
-        found.setdefault(fault.chaos_option, []).append(fault)
-    return found
+        by_option.setdefault(fault.chaos_option, []).append(fault)
+    return by_option
 
 
 def _draw(fault: Fault, rng: Rng, nodes: Sequence[int]) -> tuple[Any, ...]:

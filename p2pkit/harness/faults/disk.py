@@ -80,13 +80,15 @@ class _Change:
 
     def __init__(self, before: Listing, after: Listing) -> None:
         self.after = after
-        self.added = {key: one for key, one in after.items() if before.get(key) != one}
+        self.added = {
+            key: inode for key, inode in after.items() if before.get(key) != inode
+        }
         self.removed = before.keys() - after.keys()
         self.unsynced = {directory for directory, _ in self.added or self.removed}
 
     def apply(self, listing: Listing) -> Listing:
-        """Return a listing with this change, which may lack earlier ones."""
-        left = {key: one for key, one in listing.items() if key not in self.removed}
+        """Apply this change to a listing, which may lack earlier changes."""
+        left = {key: inode for key, inode in listing.items() if key not in self.removed}
         return left | self.added
 
 
@@ -96,15 +98,15 @@ def _by_path(listing: Listing) -> dict[str, File | Directory | str]:
     pending = [ROOT]
     while pending:
         parent = pending.pop()
-        for (directory, name), one in listing.items():
-            if directory is not parent or not isinstance(one, Directory):
+        for (directory, name), inode in listing.items():
+            if directory is not parent or not isinstance(inode, Directory):
                 continue
-            if one not in prefixes:
-                prefixes[one] = f"{prefixes[parent]}{name}/"
-                pending.append(one)
+            if inode not in prefixes:
+                prefixes[inode] = f"{prefixes[parent]}{name}/"
+                pending.append(inode)
     return {
-        prefixes[directory] + name: one
-        for (directory, name), one in listing.items()
+        prefixes[directory] + name: inode
+        for (directory, name), inode in listing.items()
         if directory in prefixes
     }
 
@@ -137,7 +139,7 @@ class Durability:
         return listing
 
     def sync(self, targets: Iterable[File | Directory] | None = None) -> None:
-        """Make files' bytes and directories' names durable; by default those of all."""
+        """Make file contents and directory entries durable; by default all of them."""
         self._syncs += 1
         if self._on_sync is not None:
             self._on_sync()
@@ -145,13 +147,13 @@ class Durability:
         if targets is None:
             self._changes.clear()
         flushed = listing.values() if targets is None else targets
-        for one in flushed:
-            if isinstance(one, File):
-                one.synced = one.read()
-                one.was_emptied = False
-            elif isinstance(one, Directory):
+        for inode in flushed:
+            if isinstance(inode, File):
+                inode.synced = inode.read()
+                inode.was_emptied = False
+            elif isinstance(inode, Directory):
                 for change in self._changes:
-                    change.unsynced.discard(one)
+                    change.unsynced.discard(inode)
         while self._changes and not self._changes[0].unsynced:
             self._durable = self._changes.pop(0).after
         if not self._changes:
@@ -218,13 +220,13 @@ class Durability:
             if kept.get(name) != latest.get(name)
         ]
         files: dict[str, Any] = dict(kept)
-        for name, one in kept.items():
-            if isinstance(one, Directory):
+        for name, inode in kept.items():
+            if isinstance(inode, Directory):
                 files[name] = None
-            elif isinstance(one, File):
-                files[name] = data = one.after_failure(rng)
-                if data != (written := one.read()):
-                    how = "as last synced" if data == one.synced else "torn"
+            elif isinstance(inode, File):
+                files[name] = data = inode.after_failure(rng)
+                if data != (written := inode.read()):
+                    how = "as last synced" if data == inode.synced else "torn"
                     detail = f"{how}: {len(data)} bytes, of {len(written)} written"
                     losses.append(WriteLost(name, detail))
         return msgspec.msgpack.encode(dict(sorted(files.items()))), losses

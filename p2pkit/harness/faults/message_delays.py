@@ -115,14 +115,14 @@ class LoggedLink(Link, frozen=True, kw_only=True):
         way.at_s = at_s
         if book.default is not None:
             key = *pair, len(way.fates) + 1
-            if (found := book.overrides.get(key, book.default)) is not book.default:
+            if (fate := book.overrides.get(key, book.default)) is not book.default:
                 book.sent[key] = at_s, min(way.index, len(way.fates))
         else:
             identity = book.seed, way.link_hash, at_s, way.index
             book.rng.state = stable_hash(identity) & MASK_64
-            found = Link.judge(self, packet, book.rng)
-        way.fates.append(found)
-        return found
+            fate = Link.judge(self, packet, book.rng)
+        way.fates.append(fate)
+        return fate
 
     def __deepcopy__(self, memo: dict[int, Any]) -> Self:
         """Copy the link but share its `DeliveryLog`, since a run has only one."""

@@ -139,7 +139,7 @@ class Nemesis(msgspec.Struct, frozen=True, kw_only=True):
 
     def _enabled(self) -> list[Fault]:
         """Return the kinds of fault that are switched on, by rank."""
-        faults = sorted(FAULTS.values(), key=lambda one: one.rank)
+        faults = sorted(FAULTS.values(), key=lambda fault: fault.rank)
         return [fault for fault in faults if getattr(self, fault.nemesis_option, False)]
 
     def _draw_long_outage(self, seed: int, survey: ProtocolProfile) -> FaultMix | None:
@@ -148,7 +148,7 @@ class Nemesis(msgspec.Struct, frozen=True, kw_only=True):
         No survey sees a timeout that a periodic tick compares with the clock.
         """
         lengths = [n for (rest, by), n in LONG_OUTAGES.items() if seed % by == rest]
-        faults = sorted(self._enabled(), key=lambda one: one.long_outage_rank)
+        faults = sorted(self._enabled(), key=lambda fault: fault.long_outage_rank)
         kinds = [fault.name for fault in faults if fault.long_outage_rank]
         if not (lengths and kinds and survey.sets_duration):
             return None

@@ -55,8 +55,8 @@ def kind_of(message: Any) -> str:
         )
         return named if isinstance(named, str) else "dict"
     data = message if isinstance(message, bytes) else getattr(message, "data", None)
-    found = isinstance(data, bytes) and data[:1] == b"{" and _JSON_TYPE.search(data)
-    return found[1].decode() if found else type(message).__name__
+    match = isinstance(data, bytes) and data[:1] == b"{" and _JSON_TYPE.search(data)
+    return match[1].decode() if match else type(message).__name__
 
 
 class Observer(ChainedTap):
@@ -109,11 +109,15 @@ class Signals(Observer):
         self._states: dict[str, tuple[Any, dict[str, Any]]] = {}
         self._cause: tuple[Node | None, float, str] = None, 0.0, ""
         self._latest: tuple[Node | None, float, str] = self._cause
-        verbs = {one.verb for one in self._wanted or ()}
-        of_state = (x for x in self._wanted or () if x.verb in ("changes", "becomes"))
-        self._names = sorted({one.name for one in of_state})
+        verbs = {signal.verb for signal in self._wanted or ()}
+        of_state = (
+            signal
+            for signal in self._wanted or ()
+            if signal.verb in ("changes", "becomes")
+        )
+        self._names = sorted({signal.name for signal in of_state})
         self._paths = [(name, name.split(".")) for name in self._names]
-        self._wanted_names = {one.name for one in self._wanted or ()}
+        self._wanted_names = {signal.name for signal in self._wanted or ()}
         self.attach(
             wanted is None or bool(verbs & {"sends", "broadcasts", "receives"}),
             wanted is None or "emits" in verbs,
@@ -182,10 +186,12 @@ def _summarize(value: Any) -> Any:
     """Return a cheap hashable summary of a value, such as a collection's length."""
     if value is None or isinstance(value, (int, str, float, Enum, bytes)):
         return value
-    if type(value) is tuple and all(type(one) in (int, str) for one in value):
+    if type(value) is tuple and all(type(element) in (int, str) for element in value):
         return value
     if type(value) is dict and len(value) <= MAX_COMPARED:
-        return tuple(one if type(one) is int else None for one in value.values())
+        return tuple(
+            element if type(element) is int else None for element in value.values()
+        )
     if getattr(value, "shape", None) == ():  # a numpy scalar has no length
         return value.item()
     return ("length", len(value)) if isinstance(value, Sized) else None

@@ -218,8 +218,8 @@ class Clients:
             self._on_due()
 
     def finish(self, final: Callable[[], Script]) -> None:
-        """Have a client of each node run a final script; one that it knows, if any."""
-        known = {one.node: one for one in self._idle}
+        """Run a final script at each node, with an idle client of it or a new one."""
+        known = {client.node: client for client in self._idle}
         for node in range(len(self._options.nodes)):
             client = known.get(node) or Client(next(self._names), node)
             self._begin_operation(client, final())

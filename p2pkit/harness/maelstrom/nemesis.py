@@ -41,7 +41,7 @@ class Outage(Step, frozen=True):
         if self.do != "cut":
             super().begin(run)
             return
-        chosen = [run.records[arg].address for arg in self.args]
+        chosen = [run.records[node].address for node in self.args]
         others = {record.address for record in run.records[: len(self.names)]} - set(
             chosen
         )
@@ -50,8 +50,10 @@ class Outage(Step, frozen=True):
             size = len(chosen)
             reach = (len(chosen) // 2 + 1) // 2
             rules = [
-                OneWayCut([one], (chosen * 2)[at + reach + 1 : at + size - reach])
-                for at, one in enumerate(chosen)
+                OneWayCut(
+                    [address], (chosen * 2)[index + reach + 1 : index + size - reach]
+                )
+                for index, address in enumerate(chosen)
             ]
         ScheduleRunner(run, [(self.lasts_s, InstalledRules(run, rules).remove)])
 
@@ -69,9 +71,11 @@ class ManualChange(Step, frozen=True):
             return names[value] if type(value) is int else str(value)
 
         # Keyword arguments hold the changes; positional ones, what is unchanged.
-        given = [f"{x}={y}" for x, y in entry.kwargs.items()] or map(named, entry.args)
+        arguments = [f"{name}={value}" for name, value in entry.kwargs.items()] or map(
+            named, entry.args
+        )
         do = entry.function.__name__
-        return cls(max(0.0, entry.before.at_s - began_s), do, (", ".join(given),))
+        return cls(max(0.0, entry.before.at_s - began_s), do, (", ".join(arguments),))
 
     @property
     def nodes(self) -> tuple[int, ...]:
@@ -96,9 +100,9 @@ def draw_outages(
 ) -> list[Outage]:
     """Draw the faults of a run, in order of time; all have ended at `until_s`."""
     size = len(names)
-    found = list[Outage]()
+    outages = list[Outage]()
     minority = max(1, (size - 1) // 2)
-    for kind in (nemese for nemese in NEMESES if nemese in kinds):
+    for kind in (name for name in NEMESES if name in kinds):
         for at_s, lasts_s in _fault_periods(rng, interval_s, until_s):
             if kind == "partition":
                 shapes = [1, max(1, (size - 1) // 3), size // 2] + [size] * (size > 3)
@@ -106,19 +110,19 @@ def draw_outages(
                 is_ring = len(who) == size
                 args = tuple(who if is_ring else sorted(who))
                 if size > 1:
-                    found.append(Outage(at_s, "cut", args, lasts_s, names, is_ring))
+                    outages.append(Outage(at_s, "cut", args, lasts_s, names, is_ring))
                 continue
             down = {
-                one.args[0]
-                for one in found
-                if FAULTS[one.do].takes_node_down
-                and one.at_s <= at_s + lasts_s
-                and at_s <= one.ends_s
+                outage.args[0]
+                for outage in outages
+                if FAULTS[outage.do].takes_node_down
+                and outage.at_s <= at_s + lasts_s
+                and at_s <= outage.ends_s
             }
             victims = rng.choice([1, minority, size // 2 + 1, size])
             who = sorted(set(rng.sample(range(size), victims)) - down)
-            found += [Outage(at_s, kind, (one,), lasts_s, names) for one in who]
-    return sorted(found, key=attrgetter("at_s"))
+            outages += [Outage(at_s, kind, (node,), lasts_s, names) for node in who]
+    return sorted(outages, key=attrgetter("at_s"))
 
 
 def _fault_periods(

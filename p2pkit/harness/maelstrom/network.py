@@ -82,7 +82,7 @@ class Member(Protocol):
 
     def neighbors(self) -> Iterable[Edge]:
         """Return the nodes and services that this one has sent messages to."""
-        return [Edge("talked", one) for one in list(self.network.peers[self._name])]
+        return [Edge("talked", peer) for peer in list(self.network.peers[self._name])]
 
     def inspect(self) -> dict[str, Any]:
         """Return a node's process id and log path, or mark a service as such."""

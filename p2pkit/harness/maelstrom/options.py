@@ -114,10 +114,12 @@ class Options(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def _require_choice(flag: str, choices: Collection[str], *given: str) -> None:
-    for one in given:
-        if one not in choices:
-            close = get_close_matches(one, choices, 1, 0.8)
+    for choice in given:
+        if choice not in choices:
+            close = get_close_matches(choice, choices, 1, 0.8)
             guess = f" (did you mean {close[0]}?)" if close else ""
             known = ", ".join(choices)
-            reason = f"{flag} {brief(one)} is not supported{guess}: choose from {known}"
+            reason = (
+                f"{flag} {brief(choice)} is not supported{guess}: choose from {known}"
+            )
             raise LabError(reason)

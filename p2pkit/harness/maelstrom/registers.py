@@ -34,30 +34,38 @@ _MONOTONIC = history.monotonic_reads(key=_key, client=history.whole)
 def linearizable(calls: Sequence[Call]) -> Verdict:
     """Check ``read(key)``, ``write(key, value)`` and ``cas(key, old, new)``."""
     originals = {call.began_seq: call for call in calls}
-    written = Counter((x.args[0], x.args[-1]) for x in calls if x.verb != "read")
+    written = Counter(
+        (call.args[0], call.args[-1]) for call in calls if call.verb != "read"
+    )
     repeating = {key for (key, _), times in written.items() if times > 1}
     unique = _resolve_unknown([call for call in calls if _key(call) not in repeating])
     every = unique + [call for call in calls if _key(call) in repeating]
-    kept = {one.began_seq for one in every}
-    unchecked = sum(x.outcome == "ok" and x.began_seq not in kept for x in calls)
-    found = Verdict(PROPERTY, 0, 0)
+    kept = {call.began_seq for call in every}
+    unchecked = sum(
+        call.outcome == "ok" and call.began_seq not in kept for call in calls
+    )
+    verdict = Verdict(PROPERTY, 0, 0)
     # A stale read has a shorter proof than the search gives, and needs no search.
     for what, claim, some in (
         ("A read misses a write that had taken effect:", _LAST_WRITE, unique),
         ("A read returns an older value than an earlier read:", _MONOTONIC, unique),
         ("No order explains the last of these calls:", _LINEARIZABLE, every),
     ):
-        found = claim(SimpleNamespace(history=some))
-        if proof := found.evidence.get("calls"):
-            shown = {x.began_seq: originals.get(x.began_seq, x) for x in proof}
-            return violation(PROPERTY, found.exact, found.total, what, *shown.values())
-    if found and unchecked:
+        verdict = claim(SimpleNamespace(history=some))
+        if proof := verdict.evidence.get("calls"):
+            shown = {
+                call.began_seq: originals.get(call.began_seq, call) for call in proof
+            }
+            return violation(
+                PROPERTY, verdict.exact, verdict.total, what, *shown.values()
+            )
+    if verdict and unchecked:
         detail = (
             f"Not checked: {unchecked:,} refusals of a cas after a change whose "
             "outcome never became known."
         )
-        return Verdict(PROPERTY, found.exact, found.total, detail, found.evidence)
-    return found
+        return Verdict(PROPERTY, verdict.exact, verdict.total, detail, verdict.evidence)
+    return verdict
 
 
 def _resolve_unknown(calls: Sequence[Call]) -> list[Call]:
@@ -67,16 +75,18 @@ def _resolve_unknown(calls: Sequence[Call]) -> list[Call]:
     never read is dropped, with the later failed ``cas`` calls that it could explain.
     """
     unknown = {
-        (one.args[0], one.args[-1]): one
-        for one in calls
-        if one.outcome == "unknown" and one.verb != "read"
+        (call.args[0], call.args[-1]): call
+        for call in calls
+        if call.outcome == "unknown" and call.verb != "read"
     }
-    done = sorted((x for x in calls if x.outcome == "ok"), key=attrgetter("ended_s"))
+    done = sorted(
+        (call for call in calls if call.outcome == "ok"), key=attrgetter("ended_s")
+    )
     for witness in tuple(done):
         call = witness
         while call.verb == "read" or call.result is True:
-            seen = frozen(call.result) if call.verb == "read" else call.args[1]
-            source = unknown.pop((call.args[0], seen), None)
+            observed = frozen(call.result) if call.verb == "read" else call.args[1]
+            source = unknown.pop((call.args[0], observed), None)
             if source is None or source.began_s > witness.ended_s:
                 break
             call = replace(
@@ -91,8 +101,8 @@ def _resolve_unknown(calls: Sequence[Call]) -> list[Call]:
     for (key, _), call in unknown.items():
         doubt_s.setdefault(key, call.began_s)
     return [
-        one
-        for one in sorted(done, key=attrgetter("began_seq"))
-        if not (one.verb == "cas" and one.result is False)
-        or one.ended_s < doubt_s.get(one.args[0], inf)
+        call
+        for call in sorted(done, key=attrgetter("began_seq"))
+        if not (call.verb == "cas" and call.result is False)
+        or call.ended_s < doubt_s.get(call.args[0], inf)
     ]

@@ -106,16 +106,16 @@ class Result(NamedTuple):
 
     def measurements(self) -> Iterator[str]:
         """Yield the lines of a table of outcomes and latencies, and the traffic."""
-        found = self.statistics()
+        statistics = self.statistics()
         if not self.operations:
             return
         yield _row("request", Operations._fields, ["median ms", "p95", "p99", "max"])
-        for verb, one in found["requests"].items():
-            counts = [f"{one[name]:,}" for name in Operations._fields]
-            yield _row(verb, counts, _cells(one["latency_ms"]))
-        if stable := found["stable_latency_ms"]:
+        for verb, row in statistics["requests"].items():
+            counts = [f"{row[name]:,}" for name in Operations._fields]
+            yield _row(verb, counts, _cells(row["latency_ms"]))
+        if stable := statistics["stable_latency_ms"]:
             yield _row("stable latency", [""] * 3, _cells(stable))
-        each = found["messages_per_operation"]
+        each = statistics["messages_per_operation"]
         yield f"\nOperations: {self.operations:,}, at {self.rate_hz:,.1f} per second."
         yield (
             f"Messages per operation: {each['servers']:,.2f} between servers, "
@@ -153,7 +153,7 @@ class Result(NamedTuple):
 
 
 def _cells(latency_ms: dict[str, float]) -> list[str]:
-    return [f"{one:,.1f}" for one in latency_ms.values()][1:]
+    return [f"{quantile_ms:,.1f}" for quantile_ms in latency_ms.values()][1:]
 
 
 def _row(name: str, counts: Sequence[str], latencies: Sequence[str]) -> str:

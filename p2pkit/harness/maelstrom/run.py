@@ -93,7 +93,11 @@ def run_test(
             except RunAborted as error:
                 claim, detail = error.args
                 verdicts = [Verdict(claim, 0, 1, detail, {"at_s": clients.now()})]
-            entries = [x for x in list(cluster.journal.entries) if x.number >= first]
+            entries = [
+                entry
+                for entry in list(cluster.journal.entries)
+                if entry.number >= first
+            ]
         if not (own := judging.no_crash(cluster)):  # a crash in our proxy for a node
             raise RuntimeError(own.detail)
         names = network.names
@@ -101,9 +105,11 @@ def run_test(
         ended_s = clients.now()
         flights = relative_to(clients.began_s, window.flights)
     calls = tuple(clients.calls)
-    by_hand = [ManualChange.of(x, [*names.values()], clients.began_s) for x in entries]
+    by_hand = [
+        ManualChange.of(entry, [*names.values()], clients.began_s) for entry in entries
+    ]
     workload.has_outages |= bool(by_hand)
-    stalls_s = [one - clients.began_s for one in network.stalls_s]
+    stalls_s = [stall_s - clients.began_s for stall_s in network.stalls_s]
     is_quiet = network.backlog_s - clients.began_s < settled_s - options.recovery_s / 2
     calm_s = inf if faults or by_hand else clients.until_s
     applied = [fault for fault in faults if fault.at_s <= ended_s]
@@ -116,7 +122,7 @@ def run_test(
     ]
     used = {*options.nodes, *(flight.target for flight in flights)}
     names = {address: name for address, name in names.items() if name in used}
-    steps = sort_steps(one for one in (*faults, *by_hand) if one.at_s <= ended_s)
+    steps = sort_steps(step for step in (*faults, *by_hand) if step.at_s <= ended_s)
     case = Case(options.seed, len(options.nodes), steps)
     log = DeliveryLog("")
     played = Played(
@@ -185,8 +191,8 @@ def _check_history(
         "fewer, or repeat the test on an idle machine."
     )
     return [
-        one if one.outcome == "fails" else Verdict(one.claim, 0, 0, detail)
-        for one in workload.check(calls, inf)
+        verdict if verdict.outcome == "fails" else Verdict(verdict.claim, 0, 0, detail)
+        for verdict in workload.check(calls, inf)
     ]
 
 
@@ -285,8 +291,10 @@ def _check_recovery(
     """
     for number, since_s in enumerate(sorted(fault.ends_s for fault in faults)):
         later = [call for call in calls if call.began_s > since_s]
-        last_s = max((one.began_s for one in later), default=since_s)
-        until_s = min([last_s, *(x.at_s for x in faults if x.ends_s > since_s)])
+        last_s = max((call.began_s for call in later), default=since_s)
+        until_s = min(
+            [last_s, *(fault.at_s for fault in faults if fault.ends_s > since_s)]
+        )
         if number and until_s - since_s < recovery_s:
             continue
         if detail := judging.describe_no_success(judging.count_attempts(later), 0):

@@ -164,7 +164,7 @@ class GSet(Workload):
 
 def _grid(size: int) -> list[tuple[int, int]]:
     side = ceil(sqrt(size))
-    return [one for one in topologies.grid(side, side) if max(one) < size]
+    return [edge for edge in topologies.grid(side, side) if max(edge) < size]
 
 
 TOPOLOGIES: dict[str, Callable[[int], Sequence[tuple[int, int]]]] = {
@@ -245,15 +245,15 @@ class LinKv(Workload):
         return _Register(key, self.rng.sample(range(size), size))
 
     def operation(self, client: str) -> Script:
-        one = self._registers[slot := self.rng.randrange(2)]
-        if not one.values or one.unknown >= self._max_unknown[slot]:
-            one = self._registers[slot] = self._new_register(slot)
-        request = self._request(one)._replace(timeout_s=self._timeout_s)
-        one.unknown += (is_change := request.verb != "read")
+        register = self._registers[slot := self.rng.randrange(2)]
+        if not register.values or register.unknown >= self._max_unknown[slot]:
+            register = self._registers[slot] = self._new_register(slot)
+        request = self._request(register)._replace(timeout_s=self._timeout_s)
+        register.unknown += (is_change := request.verb != "read")
         call = yield request
-        one.unknown -= is_change and call.outcome != "unknown"
+        register.unknown -= is_change and call.outcome != "unknown"
         if is_change and call.outcome == "ok" and call.result is not False:
-            one.recent.append(call.args[-1])
+            register.recent.append(call.args[-1])
 
     def _request(self, one: _Register) -> Request:
         key = {"key": one.key}
@@ -279,7 +279,7 @@ class KeyPool:
         self._rng = rng
         self._max_writes = options.max_writes_per_key
         self.active = list(range(options.key_count))
-        self._weights = [2.0**one for one in self.active]
+        self._weights = [2.0**key for key in self.active]
         self._writes = [0] * len(self.active)
         self._unused = count(len(self.active))
 
@@ -292,12 +292,12 @@ class KeyPool:
 
     def write(self) -> tuple[int, int]:
         """Draw a key to write, and a value that is new for it."""
-        at = self._draw_index()
-        if self._writes[at] >= self._max_writes:
-            self.active[at] = next(self._unused)
-            self._writes[at] = 0
-        self._writes[at] += 1
-        return self.active[at], self._writes[at]
+        index = self._draw_index()
+        if self._writes[index] >= self._max_writes:
+            self.active[index] = next(self._unused)
+            self._writes[index] = 0
+        self._writes[index] += 1
+        return self.active[index], self._writes[index]
 
 
 class Transactions(Workload):
@@ -367,14 +367,16 @@ class Kafka(Workload):
             some = {key: offsets.pop(key) for key in list(offsets)[:size]}
             call = yield _poll(some)._replace(pause_s=POLL_PAUSE_S * bool(stalled))
             stalled = [] if _advance_offsets(some, call) else [*stalled, call]
-            offsets |= {key: x for key, x in some.items() if x <= self._ends[key]}
+            offsets |= {
+                key: offset for key, offset in some.items() if offset <= self._ends[key]
+            }
             if call.outcome == "unknown":  # so many keys may take the node too long
                 size = max(1, size // 5)
             if not offsets:
                 break
             if stalled and call.began_s - stalled[0].began_s >= self.options.recovery_s:
                 done = successful_calls(stalled, "poll")
-                is_round = sum(len(one.args[0]) for one in done) >= len(offsets)
+                is_round = sum(len(poll.args[0]) for poll in done) >= len(offsets)
                 if is_round or len(stalled) - len(done) >= FINAL_ATTEMPTS:
                     break
         if self._committed:
@@ -396,7 +398,11 @@ def _list_offsets(keys: list[str]) -> Request:
 def _advance_offsets(offsets: dict[str, int], poll: Call) -> dict[str, int]:
     """Move `offsets` past what a poll returned; return the last new offset by key."""
     messages = poll.result if poll.outcome == "ok" else {}
-    last = {x: max(one[0] for one in messages[x]) for x in offsets if messages.get(x)}
+    last = {
+        key: max(pair[0] for pair in messages[key])
+        for key in offsets
+        if messages.get(key)
+    }
     new = {key: offset for key, offset in last.items() if offset >= offsets[key]}
     offsets.update((key, offset + 1) for key, offset in new.items())
     return new

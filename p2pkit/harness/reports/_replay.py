@@ -32,8 +32,8 @@ def origin_html(played: Played) -> str:
 def read_addresses(page: Path, case: Case) -> set[Address]:
     """Return a report's addresses; version 1 has only those of unusual messages."""
     text = page.read_text(encoding="utf-8", errors="replace")
-    _, found, rest = text.partition(BEGIN)
-    if not found:
+    _, marker, rest = text.partition(BEGIN)
+    if not marker:
         return {source for source, *_ in case.odd}
     try:
         origin = msgspec.json.decode(unescape(rest.partition(END)[0]), type=_Origin)

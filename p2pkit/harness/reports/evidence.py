@@ -95,15 +95,18 @@ def write(
 
     `codec` decodes its messages, and `sections` are further titles and texts.
     """
-    more = [section(*one) for one in (*sections, ("To run this test again", command))]
+    more = [
+        section(*titled_text)
+        for titled_text in (*sections, ("To run this test again", command))
+    ]
     Path(path).write_text(render_page(Timeline(played, codec), more), encoding="utf-8")
 
 
 def _is_complete(overlay: Snapshot) -> bool:
     """Return whether a graph is trivial: all live nodes are linked, or none are."""
     alive = {node.address for node in overlay.alive}
-    known = [{x.to.address for x in node.edges} for node in overlay.alive]
-    return not any(known) or all(len(alive - one) <= 1 for one in known)
+    known = [{edge.to.address for edge in node.edges} for node in overlay.alive]
+    return not any(known) or all(len(alive - neighbors) <= 1 for neighbors in known)
 
 
 def overlay_at_violation(trial: Trial, played: Played) -> Snapshot | None:
@@ -112,18 +115,18 @@ def overlay_at_violation(trial: Trial, played: Played) -> Snapshot | None:
     Returns None if no verdict has such a time.
     """
     broke_s = played.broke_s
-    seen = list[Snapshot]()
+    snapshots = list[Snapshot]()
     if broke_s is None:
         return None
 
     def look(cluster: Any) -> None:
         if cluster.now() == broke_s:  # keep the last of simultaneous events
-            seen[:] = [cluster.snapshot()]
+            snapshots[:] = [cluster.snapshot()]
 
     watching = trial.of(trial.protocol)
     watching.always = (look,)
     watching.play(played.case)
-    return seen[0] if seen else None
+    return snapshots[0] if snapshots else None
 
 
 def replay_command(file: Path, name: str, page: Path) -> str:
@@ -136,8 +139,8 @@ def read(path: Path) -> Case:
     """Return the replay inputs embedded in a report, or raise `LabError`."""
     with os_errors_as(LabError, f"cannot read the report {path}"):
         text = Path(path).read_text(encoding="utf-8", errors="replace")
-    _, found, rest = text.partition(BEGIN)
-    if not found:
+    _, marker, rest = text.partition(BEGIN)
+    if not marker:
         reason = f"{path} contains no run to replay: give a report of p2pkit test"
         raise LabError(reason)
     return Case.read(unescape(rest.partition(END)[0]))
@@ -167,9 +170,9 @@ def _executed_source(trial: Trial, case: Case) -> str:
         trial._replay(case)
     finally:
         sys.settrace(before)
-    parts = sorted(ran, key=lambda one: (one.co_filename, one.co_firstlineno))
+    parts = sorted(ran, key=lambda code: (code.co_filename, code.co_firstlineno))
     return "\n\n".join(
-        _annotated_lines(x, ran[x]) for x in parts if x.co_name[0] != "<"
+        _annotated_lines(code, ran[code]) for code in parts if code.co_name[0] != "<"
     )
 
 
@@ -210,9 +213,9 @@ def check_determinism(trial: Trial, seed: int) -> Verdict:
             " The run depends on the order of a set of strings, so it needs "
             f"PYTHONHASHSEED={own}. p2pkit test sets 0 by default; pytest does not."
         )
-    for one, other in zip_longest(here, there, fillvalue=(0.0, "nothing", b"")):
-        if one != other:
-            diff = f"{one[1]} at {one[0]:.6f} s, and {other[1]} at {other[0]:.6f} s"
+    for event, other in zip_longest(here, there, fillvalue=(0.0, "nothing", b"")):
+        if event != other:
+            diff = f"{event[1]} at {event[0]:.6f} s, and {other[1]} at {other[0]:.6f} s"
             cause = _likely_cause(trial, seed)
             detail = f"They differ first in this: {diff}. A likely cause: {cause}."
             return Verdict(name, 0, 1, detail)
@@ -237,10 +240,14 @@ def _event_log(trial: Trial, seed: int) -> list[tuple[float, str, bytes]]:
         for flight in played.flights
     ]
     events += [
-        (one.at_s, f"{one.node} emits {type(one.event).__name__}", canonical(one.event))
-        for one in kept(played.trace)
+        (
+            record.at_s,
+            f"{record.node} emits {type(record.event).__name__}",
+            canonical(record.event),
+        )
+        for record in kept(played.trace)
     ]
-    return sorted(events, key=lambda one: one[0])
+    return sorted(events, key=lambda event: event[0])
 
 
 NONDETERMINISTIC_FILES = ("random.py", "uuid.py", "secrets.py")
@@ -253,7 +260,7 @@ def _likely_cause(trial: Trial, seed: int) -> str:
         # Its clocks and generators are simulated.
         return "the order of a set, a module's globals, or randomness in a C library"
     files = _source_files(trial.protocol)
-    found = dict[str, None]()
+    causes = dict[str, None]()
     shared = getattr(sys.modules.get("random"), "_inst", None)
 
     def on_call(frame: FrameType, event: str, called: Any) -> None:
@@ -285,7 +292,7 @@ def _likely_cause(trial: Trial, seed: int) -> str:
         else:
             return
         where = f"{Path(caller.f_code.co_filename).name}, line {caller.f_lineno}"
-        found[f"{where}, asks {name}, not self.ctx"] = None
+        causes[f"{where}, asks {name}, not self.ctx"] = None
 
     before = sys.getprofile()
     sys.setprofile(on_call)
@@ -293,4 +300,4 @@ def _likely_cause(trial: Trial, seed: int) -> str:
         trial.play(seed)
     finally:
         sys.setprofile(before)
-    return next(iter(found), "the order of a set, or hash(): use a dict, or sorted()")
+    return next(iter(causes), "the order of a set, or hash(): use a dict, or sorted()")

@@ -107,14 +107,14 @@ def _timeline_html(timeline: Timeline) -> Iterator[str]:
     if timeline.last_s < timeline.broke_s < inf:
         yield f"<p>So is the time from {timeline.last_s:.3f} s to the violation.</p>"
     yield f'<div class="timeline" style="--nodes: {len(nodes) or 1}">'
-    heads = "".join(f"<div>{escape(one)}</div>" for one in ("time, s", *nodes))
+    heads = "".join(f"<div>{escape(title)}</div>" for title in ("time, s", *nodes))
     yield f'<div class="row head">{heads}</div>'
     turns = timeline.turns
     folds = len(turns) > (MAX_UNFOLDED if timeline.has_state else MAX_OPEN)
     parts = list[str]()
     shown = list[int]()
-    for is_routine, group in groupby(turns, lambda one: folds and one.is_routine):
-        rows = [_row(one, nodes) for one in group]
+    for is_routine, group in groupby(turns, lambda turn: folds and turn.is_routine):
+        rows = [_row(turn, nodes) for turn in group]
         if is_routine:
             parts.append(_collapsible(f"{len(rows):,} routine", "".join(rows)))
         else:
@@ -148,10 +148,14 @@ def _states_html(timeline: Timeline) -> Iterator[str]:
         return
     when = "at the violation" if timeline.broke_s < inf else "at the end"
     yield f"<h2>State {when}</h2>"
-    titles = [f"{x.node} (down)" if x.is_down else x.node for x in states]
-    rows = ["".join(f"<th>{escape(one)}</th>" for one in ("attribute", *titles))]
+    titles = [
+        f"{state.node} (down)" if state.is_down else state.node for state in states
+    ]
+    rows = ["".join(f"<th>{escape(title)}</th>" for title in ("attribute", *titles))]
     for name in names:
-        values = (truncate(format_value(x.values.get(name)), 1000) for x in states)
+        values = (
+            truncate(format_value(state.values.get(name)), 1000) for state in states
+        )
         cells = "".join(f"<td>{escape(value)}</td>" for value in values)
         rows.append(f"<th>{escape(name)}</th>{cells}")
     table = f"<table>{''.join(f'<tr>{row}</tr>' for row in rows)}</table>"

@@ -22,17 +22,19 @@ def extend(
     if error.played is None:
         return
     try:
-        given = item.config.getoption("--p2pkit-evidence")
+        chosen_folder = item.config.getoption("--p2pkit-evidence")
         cache = getattr(item.config, "cache", None)  # absent with -p no:cacheprovider
-        folder = Path(given or (cache.mkdir("p2pkit") if cache else mkdtemp("-p2pkit")))
+        folder = Path(
+            chosen_folder or (cache.mkdir("p2pkit") if cache else mkdtemp("-p2pkit"))
+        )
         folder.mkdir(parents=True, exist_ok=True)
-        name = "".join(one if one.isalnum() else "_" for one in item.nodeid)
+        name = "".join(char if char.isalnum() else "_" for char in item.nodeid)
         if "[" in item.nodeid:  # parameters may be long, or differ only in punctuation
             short = name.encode()[:_MAX_NAME_BYTES].decode(errors="ignore")
             name = f"{short}{crc32(item.nodeid.encode()):08x}"
         page = folder / f"{name}.html"
         known = vars(getattr(item, "module", item)).items()
-        called = next((key for key, one in known if one is error.trial), None)
+        called = next((key for key, value in known if value is error.trial), None)
         again = f"pytest {shlex.quote(item.nodeid)}"  # a trial within a test
         if called is not None:
             again = evidence.replay_command(item.path, called, page)

@@ -85,15 +85,23 @@ class Timeline:
         self.played = played
         self.codec = codec
         self.nodes = list(played.names.values())
-        evidence = [one.evidence for one in played.wrong]
-        self.calls = [call for one in evidence for call in one.get("calls", ())]
+        evidence = [verdict.evidence for verdict in played.wrong]
+        self.calls = [call for details in evidence for call in details.get("calls", ())]
         failures = played.failures
         self.records = [record for failure in failures for record in failure.records]
-        times_s = [one.get("at_s", inf) for one in evidence]
-        times_s += [max(x.at_s for x in y.records) for y in failures if y.records]
+        times_s = [details.get("at_s", inf) for details in evidence]
+        times_s += [
+            max(record.at_s for record in failure.records)
+            for failure in failures
+            if failure.records
+        ]
         self.broke_s = min(times_s, default=inf) - played.began_s
         self.first_s, self.last_s = self._window()
-        took_s = [x for x in map(_latency_s, played.flights) if x is not None]
+        took_s = [
+            latency_s
+            for latency_s in map(_latency_s, played.flights)
+            if latency_s is not None
+        ]
         self.latency_s = played.case.usual_s or median(took_s or [0.0])
 
     def _window(self) -> tuple[float, float]:
@@ -108,15 +116,22 @@ class Timeline:
         first_s = 0.0
         sent_s = [flight.at_s for flight in played.flights]
         for times_s, most in (calls_s, MAX_CALLS), (sent_s, MAX_MESSAGES):
-            before_s = [one for one in times_s if one < last_s]
+            before_s = [time_s for time_s in times_s if time_s < last_s]
             if len(before_s) > most:
                 first_s = max(first_s, before_s[-most])
         # A write is lost long before the final read that shows it.
-        cause_s = min([inf, *(x.evidence.get("cause_s", inf) for x in played.wrong)])
+        cause_s = min(
+            [inf, *(verdict.evidence.get("cause_s", inf) for verdict in played.wrong)]
+        )
         if cause_s < first_s:
             first_s = cause_s
             for times_s, most in (calls_s, MAX_CALLS), (sent_s, MAX_MESSAGES):
-                last_s = min([last_s, *[x for x in times_s if x >= cause_s][most:][:1]])
+                last_s = min(
+                    [
+                        last_s,
+                        *[time_s for time_s in times_s if time_s >= cause_s][most:][:1],
+                    ]
+                )
         return first_s, last_s
 
     def in_window(self, at_s: float | None) -> bool:
@@ -126,7 +141,7 @@ class Timeline:
     def is_in_witness(self, call: Call) -> bool:
         """Return whether a call is part of a counterexample."""
         if call.began_seq:  # their times may count from different origins
-            return any(call.began_seq == one.began_seq for one in self.calls)
+            return any(call.began_seq == witness.began_seq for witness in self.calls)
         return call in self.calls
 
     @cached_property
@@ -137,7 +152,7 @@ class Timeline:
         if self.played.case.usual_s is None:
             late_s = LATE_FACTOR * max(self.latency_s, 1e-3)
         originals = dict[Any, MessageTransit]()
-        found = []
+        hops = []
         for flight in self.played.flights:
             key = flight.source, flight.target, flight.data
             same_object = flight.source, flight.target, id(flight.data)
@@ -154,14 +169,18 @@ class Timeline:
                 mark = "late"
             at_s = flight.heard_s if mark == "duplicate" else flight.at_s
             if self.in_window(at_s) or (mark and self.in_window(flight.heard_s)):
-                found.append(Hop(flight, *self._describe(flight), mark))
-        if sum(bool(one.mark) for one in found) <= MAX_MARKS or not self.has_state:
-            return found
+                hops.append(Hop(flight, *self._describe(flight), mark))
+        if sum(bool(hop.mark) for hop in hops) <= MAX_MARKS or not self.has_state:
+            return hops
         # If many messages are unusual, highlight only those that changed state.
-        changed = {(x.at_s, x.node) for x, _, matters in self._changes if matters}
+        changed = {
+            (state.at_s, state.node) for state, _, matters in self._changes if matters
+        }
         return [
-            x if (x.flight.heard_s, x.flight.target) in changed else x._replace(mark="")
-            for x in found
+            hop
+            if (hop.flight.heard_s, hop.flight.target) in changed
+            else hop._replace(mark="")
+            for hop in hops
         ]
 
     def _describe(self, flight: MessageTransit) -> tuple[str, str]:
@@ -186,10 +205,12 @@ class Timeline:
             # A timer without any effect gets no turn.
             if cause_of := turns.get((round(firing.at_s, 9), firing.node)):
                 cause_of.lines.insert(0, TimelineLine("in", _describe_timer(firing)))
-        found = [turns[key] for key in sorted(turns)]
-        while self.last_s == inf and found and found[-1].is_routine and self.has_state:
-            found.pop()
-        return found
+        ordered = [turns[key] for key in sorted(turns)]
+        while (
+            self.last_s == inf and ordered and ordered[-1].is_routine and self.has_state
+        ):
+            ordered.pop()
+        return ordered
 
     @property
     def has_state(self) -> bool:

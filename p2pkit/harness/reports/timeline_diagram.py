@@ -45,18 +45,28 @@ class Overview(Chart):
     def __init__(self, timeline: Timeline) -> None:
         self.timeline = timeline
         turns = timeline.turns
-        notable = [x for x in turns if not (x.is_routine and timeline.has_state)]
-        times_s = {one.at_s for one in notable} or {timeline.first_s}
+        notable = [
+            turn for turn in turns if not (turn.is_routine and timeline.has_state)
+        ]
+        times_s = {turn.at_s for turn in notable} or {timeline.first_s}
         last_s = max(times_s)
-        hops = [x for x in timeline.hops if x.flight.at_s <= last_s]
+        hops = [hop for hop in timeline.hops if hop.flight.at_s <= last_s]
         for hop in hops:  # both ends of a message that changed something
             if hop.flight.heard_s in times_s and hop.flight.sent_s is not None:
                 times_s.add(max(timeline.first_s, hop.flight.sent_s))
         self._times_s = sorted(times_s)
         arrows = {
-            Arrow(x.sent_s, x.heard_s, x.source, x.target, kind, x.lost, body): mark
-            for x, kind, body, mark in hops
-            if mark or x.sent_s in times_s or x.heard_s in times_s
+            Arrow(
+                flight.sent_s,
+                flight.heard_s,
+                flight.source,
+                flight.target,
+                kind,
+                flight.lost,
+                body,
+            ): mark
+            for flight, kind, body, mark in hops
+            if mark or flight.sent_s in times_s or flight.heard_s in times_s
         }
         nodes = timeline.nodes if len(timeline.nodes) <= MAX_LANES else None
         hidden = len(timeline.played.flights) - len(arrows)
@@ -68,17 +78,19 @@ class Overview(Chart):
         self._times_s.append(last_s + self._median_s)
         gaps_s = [b - a for a, b in pairwise(self._times_s)]
         self._idle_s = IDLE_FACTOR * self._median_s
-        self._shown_s = [0.0, *accumulate(min(one, self._idle_s) for one in gaps_s)]
+        self._shown_s = [0.0, *accumulate(min(gap_s, self._idle_s) for gap_s in gaps_s)]
 
     def x(self, at_s: float) -> float:
         """Return the x coordinate of a time, in pixels."""
         times_s = self._times_s
         shown_s = self._shown_s
-        at = min(max(1, bisect(times_s, at_s)), len(times_s) - 1)
-        share = (at_s - times_s[at - 1]) / ((times_s[at] - times_s[at - 1]) or 1.0)
+        index = min(max(1, bisect(times_s, at_s)), len(times_s) - 1)
+        share = (at_s - times_s[index - 1]) / (
+            (times_s[index] - times_s[index - 1]) or 1.0
+        )
         share = min(max(share, 0), 1)
         width = WIDTH - self._left - RIGHT_MARGIN
-        here_s = shown_s[at - 1] + (shown_s[at] - shown_s[at - 1]) * share
+        here_s = shown_s[index - 1] + (shown_s[index] - shown_s[index - 1]) * share
         return self._left + here_s / (shown_s[-1] or 1.0) * width
 
     def _y(self, name: str) -> float:
@@ -145,17 +157,19 @@ class Overview(Chart):
                 values[name][value.strip("'") if isinstance(value, str) else ""] += 1
         fitting = [
             name
-            for name, seen in values.items()
-            if 1 < len(seen) <= len(ROLE_COLORS)
-            and all(one.isalpha() and one != "None" for one in seen)
+            for name, counts in values.items()
+            if 1 < len(counts) <= len(ROLE_COLORS)
+            and all(word.isalpha() and word != "None" for word in counts)
         ]
         if not fitting:
             return
-        name = max(fitting, key=lambda one: len(values[one]))
+        name = max(fitting, key=lambda attribute: len(values[attribute]))
         colors = dict(zip(values[name], ROLE_COLORS, strict=False))
         for node in self.lanes:
-            own = [x for x in states if x.node == node and name in x.values]
-            ends_s = [*(x.at_s for x in own[1:]), inf]
+            own = [
+                state for state in states if state.node == node and name in state.values
+            ]
+            ends_s = [*(state.at_s for state in own[1:]), inf]
             for state, until_s in zip(own, ends_s, strict=False):
                 x = self.x(state.at_s)
                 far = self.x(min(until_s, self._times_s[-1]))
@@ -171,7 +185,7 @@ class Overview(Chart):
             x += 40 + CHAR_WIDTH * len(label)
 
     def _draw_highlights(self) -> Iterator[str]:
-        marked = [one for one in self.arrows if self._marks[one]]
+        marked = [arrow for arrow in self.arrows if self._marks[arrow]]
         for arrow in marked[-MAX_MARKS:]:
             sent_s, heard_s = self._end_times(arrow)
             begin = self.x(sent_s), self._y(arrow.source)
@@ -187,14 +201,19 @@ class Overview(Chart):
         timeline = self.timeline
         played = self.timeline.played
         records = [
-            one
-            for one in kept(played.trace)
-            if one.node in self.lanes
-            and timeline.in_window(one.at_s - played.began_s)
-            and not isinstance(one.event, (Finished, Joined))
+            record
+            for record in kept(played.trace)
+            if record.node in self.lanes
+            and timeline.in_window(record.at_s - played.began_s)
+            and not isinstance(record.event, (Finished, Joined))
         ]
-        often = Counter(type(one.event) for one in records)
-        records.sort(key=lambda x: (x not in timeline.records, often[type(x.event)]))
+        often = Counter(type(record.event) for record in records)
+        records.sort(
+            key=lambda record: (
+                record not in timeline.records,
+                often[type(record.event)],
+            )
+        )
         taken = defaultdict[tuple[str, int], list[tuple[float, float]]](list)
         for record in records[:1000]:
             x, y = self.x(record.at_s - played.began_s), self._y(record.node)
@@ -224,7 +243,7 @@ class Overview(Chart):
         timeline = self.timeline
         shapes = list[str]()
         ends = list[float]()
-        for call in sorted(timeline.played.history, key=lambda one: one.began_s):
+        for call in sorted(timeline.played.history, key=lambda call: call.began_s):
             is_blamed = timeline.is_in_witness(call)
             if not (timeline.in_window(call.began_s) or is_blamed):
                 continue
@@ -238,9 +257,11 @@ class Overview(Chart):
             ends[row : row + 1] = [max(far, left + wide)]
             y = ROW_HEIGHT * row + 4.0
             color = CALL_COLORS[call.outcome]
-            at, anchor = (left, "start") if left > x else (x - 4, "end")
+            label_x, anchor = (left, "start") if left > x else (x - 4, "end")
             shapes += [
                 box(x, y, max(far - x, 3.0), ROW_HEIGHT - 4.0, color, title=str(call)),
-                text(at, y + 12, label, 11, anchor, RED if is_blamed else "#222222"),
+                text(
+                    label_x, y + 12, label, 11, anchor, RED if is_blamed else "#222222"
+                ),
             ]
         return to_svg(shapes, WIDTH, ROW_HEIGHT * len(ends) + 8, "Operation history")

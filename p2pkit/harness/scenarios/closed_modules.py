@@ -42,25 +42,30 @@ def homes(found: Any, own: str) -> Iterator[str]:
     todo = [found]
     seen = dict[int, Any]()
     while todo:
-        one = todo.pop()
-        if id(one) in seen:
+        dependency = todo.pop()
+        if id(dependency) in seen:
             continue
-        seen[id(one)] = one  # keep a reference, so that its id is not reused
-        if isinstance(one, ModuleType):
-            yield one.__name__
-        elif isinstance(one, (property, partial, staticmethod, classmethod)):
-            todo += [getattr(one, name, None) for name in WRAPPER_ATTRIBUTES]
-        elif (home := getattr(one, "__module__", None)) != own:
+        seen[id(dependency)] = (
+            dependency  # keep a reference, so that its id is not reused
+        )
+        if isinstance(dependency, ModuleType):
+            yield dependency.__name__
+        elif isinstance(dependency, (property, partial, staticmethod, classmethod)):
+            todo += [getattr(dependency, name, None) for name in WRAPPER_ATTRIBUTES]
+        elif (home := getattr(dependency, "__module__", None)) != own:
             if isinstance(home, str):
                 yield home
-        elif isinstance(one, type):
-            todo += [*one.__bases__, *filter(_is_code, vars(one).values())]
-        elif isinstance(one, FunctionType):
-            todo += _dependencies(one)
+        elif isinstance(dependency, type):
+            todo += [
+                *dependency.__bases__,
+                *filter(_is_code, vars(dependency).values()),
+            ]
+        elif isinstance(dependency, FunctionType):
+            todo += _dependencies(dependency)
         else:
             todo += [
-                type(one),
-                *(getattr(one, name, None) for name in WRAPPER_ATTRIBUTES),
+                type(dependency),
+                *(getattr(dependency, name, None) for name in WRAPPER_ATTRIBUTES),
             ]
 
 
@@ -71,17 +76,25 @@ def _is_code(value: Any) -> bool:
 def _dependencies(function: FunctionType) -> list[Any]:
     """Return the globals, closure values and imports that a function refers to."""
     names = dict.fromkeys(_names_in(function.__code__))
-    found = [function.__globals__[one] for one in names if one in function.__globals__]
+    dependencies = [
+        function.__globals__[name] for name in names if name in function.__globals__
+    ]
     for cell in function.__closure__ or ():
         with suppress(ValueError):  # the cell is still empty
-            found.append(cell.cell_contents)
-    modules = [one for one in found if isinstance(one, ModuleType)]
-    modules += [sys.modules[one] for one in names if one == PACKAGE]
+            dependencies.append(cell.cell_contents)
+    modules = [
+        dependency for dependency in dependencies if isinstance(dependency, ModuleType)
+    ]
+    modules += [sys.modules[name] for name in names if name == PACKAGE]
     for module in modules:  # attributes that it uses, such as json.loads
         inner = [vars(module)[name] for name in names if name in vars(module)]
-        found += inner
-        modules += [x for x in inner if isinstance(x, ModuleType) and x not in modules]
-    return [*found, *(ModuleType(name) for name in names if "." in name)]
+        dependencies += inner
+        modules += [
+            attribute
+            for attribute in inner
+            if isinstance(attribute, ModuleType) and attribute not in modules
+        ]
+    return [*dependencies, *(ModuleType(name) for name in names if "." in name)]
 
 
 def _names_in(code: CodeType) -> Iterator[str]:

@@ -110,7 +110,7 @@ def _note_error(tracer: LineTracer, error: StudentError) -> None:
 
 def _code_run(tracer: LineTracer, playback: Playback, ids: IdFormat | None) -> CodeRun:
     """Return the steps with the playback's nodes, links and layout."""
-    shown = [one for one in tracer.steps if not _is_idle(one)]
+    shown = [step for step in tracer.steps if not _is_idle(step)]
     tracer.steps.clear()
     tracer.steps.extend(shown)
     tracer.count = len(shown)
@@ -124,7 +124,10 @@ def _code_run(tracer: LineTracer, playback: Playback, ids: IdFormat | None) -> C
         return run
     for step in tracer.steps:
         step.cause = step.cause._replace(value=_with_ids(step.cause.value, ids))
-        step.effects = [x._replace(value=_with_ids(x.value, ids)) for x in step.effects]
+        step.effects = [
+            effect._replace(value=_with_ids(effect.value, ids))
+            for effect in step.effects
+        ]
     return run._replace(id_bits=ids.shown_bits)
 
 
@@ -142,13 +145,18 @@ def _with_ids(value: Any, ids: IdFormat, is_id: bool = False) -> Any:
         return Id(value) if is_id and value >= 0 else value
     if isinstance(value, Change):
         path = _with_ids(value.path, ids, value.path[0] in ids.fields)
-        old, new = (_with_ids(one, ids) for one in (value.old, value.new))
+        old, new = (_with_ids(version, ids) for version in (value.old, value.new))
         return Change(path, value.kind, old, new)
     if isinstance(value, tuple) and (names := getattr(value, "_fields", None)):
         fields = zip(names, value, strict=True)
-        return type(value)(_with_ids(x, ids, name in ids.fields) for name, x in fields)
+        return type(value)(
+            _with_ids(field, ids, name in ids.fields) for name, field in fields
+        )
     if type(value) is dict:
-        return {key: _with_ids(x, ids, key in ids.fields) for key, x in value.items()}
+        return {
+            key: _with_ids(field, ids, key in ids.fields)
+            for key, field in value.items()
+        }
     if type(value) in (list, tuple):
-        return type(value)(_with_ids(one, ids, is_id) for one in value)
+        return type(value)(_with_ids(element, ids, is_id) for element in value)
     return value

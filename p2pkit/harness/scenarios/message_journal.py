@@ -182,7 +182,9 @@ def shown_value(
         is_text = value.isascii() and len(value) <= MAX_SHOWN_BYTES
         return repr(value) if is_text else value.hex()[:8]
     if isinstance(value, (list, tuple)):
-        items = ", ".join(shown_value(one, ids, is_id=is_id) for one in value[:most])
+        items = ", ".join(
+            shown_value(element, ids, is_id=is_id) for element in value[:most]
+        )
         return f"[{items}{', ...' if len(value) > most else ''}]"
     if ids is not None and isinstance(value, Contact):
         return ids.text(value.id)

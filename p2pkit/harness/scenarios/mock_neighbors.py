@@ -234,7 +234,7 @@ class OneNode:
     def take(self) -> list[Said]:
         """Return and clear the messages that the node has sent."""
         sent, self.ctx.said = self.ctx.said, []
-        return [self._as_received(said) for said in sent]
+        return [self._as_received(message) for message in sent]
 
     def _as_received(self, said: Said) -> Said:
         """Remove the transaction id that `hear` added; reject a reply that has none."""
@@ -267,13 +267,13 @@ class OneNode:
     def last_events(self, most: int = 24) -> tuple[str, ...]:
         """Return the most recent events, as text."""
         whole = told(self.ctx.log[self._case_start :])
-        entries = [one for one in whole if not self._is_unlisted(one)]
+        entries = [entry for entry in whole if not self._is_unlisted(entry)]
         lines = self._lines(entries[-most:])
         if self._case_start and len(entries) > most:  # keep what began the case
             gap = f"... {len(entries) - most + 1} more ..."
             lines[:2] = [*self._lines(entries[:1]), gap]
         if len(entries) < len(whole):
-            kinds = " or ".join(one.__name__ for one in self._unlisted)
+            kinds = " or ".join(kind.__name__ for kind in self._unlisted)
             lines.append(f"Not listed: each {kinds} that the node sent.")
         if self._ids is not None:
             own = self._ids.text(self.ctx.me.id)
@@ -307,12 +307,14 @@ class OneNode:
         return None if part is None else self._playback(part)
 
     def _playback(self, part: slice) -> Playback:
-        messages = [x for x in self.ctx.log[part] if x.kind in ("heard", "sent")]
+        messages = [
+            entry for entry in self.ctx.log[part] if entry.kind in ("heard", "sent")
+        ]
         messages = messages[-MAX_MESSAGES:]
-        addresses = [OWN_ADDRESS, *self.neighbors, *(one.peer for one in messages)]
+        addresses = [OWN_ADDRESS, *self.neighbors, *(entry.peer for entry in messages)]
         if len(self._peer_ids) <= MAX_IDLE_PEERS:
             addresses += self._peer_ids
-        names = {one: self.name_of(one) for one in addresses}
+        names = {address: self.name_of(address) for address in addresses}
         names[OWN_ADDRESS] = OWN_NAME
         marks: list[Mark] = []
         for at_s, kind, message, peer in messages:
@@ -324,7 +326,10 @@ class OneNode:
         ids = {address: number for number, address in enumerate(names)}
         if self._ids is not None:
             ids |= self._peer_ids | {OWN_ADDRESS: self.ctx.me.id}
-        nodes = [NodeFrame(name, ids[x], x, "alive") for x, name in names.items()]
+        nodes = [
+            NodeFrame(name, ids[address], address, "alive")
+            for address, name in names.items()
+        ]
         if self._ids is None:
             links = [(OWN_NAME, node.name) for node in nodes[1:]]
             playback = Playback(nodes, marks, links)
@@ -352,7 +357,8 @@ def listed(said: Iterable[Said], node: OneNode) -> str:
     """Summarize the sent messages for a verdict, listing the first four."""
     kept = list(said)
     texts = [
-        f"{shown(one.message, node._ids)} to {node.name_of(one.to)}" for one in kept[:4]
+        f"{shown(sent.message, node._ids)} to {node.name_of(sent.to)}"
+        for sent in kept[:4]
     ]
     more = f" and {len(kept) - 4} more" if len(kept) > 4 else ""
     return "; ".join(texts) + more if kept else "nothing was sent"

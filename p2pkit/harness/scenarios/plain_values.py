@@ -77,8 +77,8 @@ def _converted(value: Any, makers: _Makers) -> Any:
                 return make(convert(item, depth + 1) for item in value)
         if isinstance(value, Mapping):
             return {
-                _to_hashable(convert(key, depth + 1)): convert(one, depth + 1)
-                for key, one in value.items()
+                _to_hashable(convert(key, depth + 1)): convert(member, depth + 1)
+                for key, member in value.items()
             }
         if hasattr(value, "item") and not hasattr(value, "__len__"):
             return convert(value.item(), depth + 1)  # a numpy scalar

@@ -101,7 +101,7 @@ class Playback:
         self._links = list(links)
         self.start_s = max(0.0, marks[0].at_s - 0.001) if marks else 0.0
         self._recorded = list(self._frames(self._links, sorted(changes), notes))
-        if labels := sorted(labels, key=lambda one: one[0]):
+        if labels := sorted(labels, key=lambda label: label[0]):
             self._add_looks(labels)
 
     def _show_ids(self, ids: IdFormat, key: int | None, seeker: str) -> None:
@@ -137,14 +137,16 @@ class Playback:
         blank = {name: NodeLook(ids[name] / id_space) for name in members}
         frames[0] = replace(frames[0], legend=Legend(colors), looks=blank)
         for at_s, name, state, _, badge in labels:
-            frame = frames[bisect_left(frames, at_s, key=lambda one: one.at_s)]
+            frame = frames[bisect_left(frames, at_s, key=lambda frame: frame.at_s)]
             frame.looks[name] = NodeLook(ids[name] / id_space, state, badge)
 
     def _frames(
         self, links: list[tuple[str, str]], changes: list[Change], notes: Iterable[Note]
     ) -> Iterator[Frame]:
         nodes = {node.name: node for node in self._nodes}
-        edges = dict.fromkeys((*ends, "link") for x in links for ends in (x, x[::-1]))
+        edges = dict.fromkeys(
+            (*ends, "link") for link in links for ends in (link, link[::-1])
+        )
         yield Frame(
             number=1,
             at_s=self.start_s,
@@ -154,7 +156,7 @@ class Playback:
         )
         span_s = self._marks[-1].at_s - self.start_s if self._marks else 0.0
         step_s = max(span_s / MAX_FRAMES, 0.0005)
-        groups = groupby(self._marks, lambda one: one.at_s // step_s)
+        groups = groupby(self._marks, lambda mark: mark.at_s // step_s)
         for number, (_, group) in enumerate(groups, 2):
             marks = tuple(group)
             changed = dict[str, None]()

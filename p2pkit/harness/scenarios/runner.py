@@ -198,11 +198,15 @@ class Run:
     def _lines(self, messages: list[Entry], records: list[Record]) -> list[str]:
         lines = [(message.at_s, message._line(self._ids)) for message in messages]
         lines += [
-            (x.at_s, f"T={x.at_s:.3f} {x.node} says {shown(x.event, self._ids)}")
-            for x in records
+            (
+                record.at_s,
+                f"T={record.at_s:.3f} {record.node} "
+                f"says {shown(record.event, self._ids)}",
+            )
+            for record in records
         ]
         # The sort is stable: at equal times, messages precede the events they caused.
-        lines.sort(key=lambda one: one[0])
+        lines.sort(key=lambda line: line[0])
         return [text for _, text in lines]
 
     def label(
@@ -512,8 +516,12 @@ class Stage:
             entries.append((cut.until_s, partial(self._heal, handles)))
         for place, act in enumerate(scenario.acts):
             entries.append((act.at_s, partial(self._perform_act, place)))
-        entries += [(x.at_s, partial(self._inject_fault, x)) for x in scenario.fates]
-        return sorted(entries, key=lambda one: one[0])  # stable: ties keep their order
+        entries += [
+            (fate.at_s, partial(self._inject_fault, fate)) for fate in scenario.fates
+        ]
+        return sorted(
+            entries, key=lambda entry: entry[0]
+        )  # stable: ties keep their order
 
     def _validate(self) -> None:
         scenario = self.scenario
@@ -556,7 +564,7 @@ class Stage:
 
     def _start(self, number: int) -> None:
         node = self.run.nodes[number]
-        known = [self._address(one) for one in self.scenario.known_by(number)]
+        known = [self._address(peer) for peer in self.scenario.known_by(number)]
         node.guard(node.protocol.bootstrap, known)
 
     def _perform_act(self, place: int) -> None:
@@ -567,7 +575,7 @@ class Stage:
         self.run.act(place, args)
 
     def _partition(self, cut: Cut, handles: list[int]) -> None:
-        groups = [[self._address(one) for one in group] for group in cut.groups]
+        groups = [[self._address(node) for node in group] for group in cut.groups]
         handles.append(self.driver.faults.add(Partition(groups)))
 
     def _heal(self, handles: list[int]) -> None:

@@ -162,7 +162,7 @@ class Scenario:
         if self.joins is not None:
             return self.joins.get(node, ())
         if self.links is None:
-            return tuple(one for one in range(self.nodes) if one != node)
+            return tuple(peer for peer in range(self.nodes) if peer != node)
         ends = [b if a == node else a for a, b in self.links if node in (a, b)]
         return tuple(sorted(set(ends)))
 

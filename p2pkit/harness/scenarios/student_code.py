@@ -81,17 +81,17 @@ class LocalSubject:
 
     def protocol(self, name: str, spec: ProtocolSpec | type[Protocol]) -> type[Any]:
         """Return the named class, wrapped so that drivers can run it."""
-        found = self._lookup(name)
-        if not isinstance(found, type):
-            raise LabError(_missing_message(name, "class", found))
-        return examined(found, spec_of(spec))
+        cls = self._lookup(name)
+        if not isinstance(cls, type):
+            raise LabError(_missing_message(name, "class", cls))
+        return examined(cls, spec_of(spec))
 
     def call(self, name: str, *args: Any) -> Any:
         """Call a function defined in the notebook."""
-        found = self._lookup(name)
-        if not callable(found):
-            raise LabError(_missing_message(name, "function", found))
-        return called(found, name, *args)
+        function = self._lookup(name)
+        if not callable(function):
+            raise LabError(_missing_message(name, "function", function))
+        return called(function, name, *args)
 
     def value(self, name: str) -> Any:
         """Return the student's answer in variable `name`, as built-in types."""
@@ -99,33 +99,36 @@ class LocalSubject:
 
     def require_own(self, names: Sequence[str]) -> None:
         """Reject a class that adds no behavior to what it inherits."""
-        found = self._namespace.get(names[0])
-        if not isinstance(found, type):
+        cls = self._namespace.get(names[0])
+        if not isinstance(cls, type):
             return
         others = [self._namespace.get(name) for name in names[1:]]
-        for number, kind in enumerate(found.__mro__):
-            if any(kind is x for x in others) or kind.__module__ != found.__module__:
+        for number, kind in enumerate(cls.__mro__):
+            if (
+                any(kind is other for other in others)
+                or kind.__module__ != cls.__module__
+            ):
                 reason = (
                     f"{names[0]} does nothing yet that {kind.__name__} does not: what "
                     "it inherits earns nothing"
                 )
                 raise LabError(reason)
-            if _adds_behavior(kind, found.__mro__[number + 1]):
+            if _adds_behavior(kind, cls.__mro__[number + 1]):
                 return
 
     def _lookup(self, name: str) -> Any:
         """Look up a name; reject an object that uses a forbidden module."""
-        found = self._namespace.get(name)
-        if self._forbidden and self._verified.get(name, self) is not found:
-            for home in homes(found, self._namespace.get("__name__", "")):
+        definition = self._namespace.get(name)
+        if self._forbidden and self._verified.get(name, self) is not definition:
+            for home in homes(definition, self._namespace.get("__name__", "")):
                 if is_within(home, self._forbidden):
                     reason = (
                         f"{name} takes something from {home}, which this lab closes: "
                         "the answer stands there. Write it yourself"
                     )
                     raise LabError(reason)
-            self._verified[name] = found
-        return found
+            self._verified[name] = definition
+        return definition
 
 
 def called(function: Callable[..., Any], where: str, *args: Any) -> Any:

@@ -55,10 +55,14 @@ def own_lines(error: BaseException) -> str:
     if isinstance(error, SyntaxError):
         return ""
     frames = traceback.extract_tb(error.__traceback__)
-    theirs = [x for x in frames if not Path(x.filename).is_relative_to(PACKAGE_DIR)]
+    theirs = [
+        frame
+        for frame in frames
+        if not Path(frame.filename).is_relative_to(PACKAGE_DIR)
+    ]
     return "\n".join(
-        f"in {one.name}, line {one.lineno}: {one.line or ''}".rstrip()
-        for one in theirs[-MAX_FRAMES:]
+        f"in {frame.name}, line {frame.lineno}: {frame.line or ''}".rstrip()
+        for frame in theirs[-MAX_FRAMES:]
     )
 
 

@@ -21,7 +21,9 @@ class ServerPopulation(SocketPopulation):
         server: type[Server] = self.kinds[HONEST_KIND].protocol_class
         # A client that sets no timeout must not block its thread forever.
         socket.setdefaulttimeout(server.call_timeout_s)
-        for name in [one for one in os.environ if one.lower().endswith("_proxy")]:
+        for name in [
+            variable for variable in os.environ if variable.lower().endswith("_proxy")
+        ]:
             del os.environ[name]  # no proxy is reachable from a private network
         return super().do_add(seats)
 

@@ -17,15 +17,17 @@ AIO = "p2pkit.aio.node"
 
 def is_asyncio(protocol: type[Any]) -> bool:
     """Return whether a class is an adapter of asyncio code."""
-    return any(one.__module__ == AIO for one in protocol.__mro__)
+    return any(base.__module__ == AIO for base in protocol.__mro__)
 
 
 def hash_seed() -> int | None:
     """Return the hash seed that this process shares with those it starts, if any."""
-    given = "" if sys.flags.ignore_environment else os.environ.get("PYTHONHASHSEED", "")
+    setting = (
+        "" if sys.flags.ignore_environment else os.environ.get("PYTHONHASHSEED", "")
+    )
     # Setting the variable in a running process, such as a notebook, comes too late.
-    if given.isdecimal() and bool(int(given)) == bool(sys.flags.hash_randomization):
-        return int(given)
+    if setting.isdecimal() and bool(int(setting)) == bool(sys.flags.hash_randomization):
+        return int(setting)
     return None
 
 

@@ -37,8 +37,8 @@ def state_of(protocol: Any) -> dict[str, Any]:
     attributes of the objects that it holds appear as ``outer.inner``.
     """
     if has_own_inspect(protocol):
-        found = protocol.inspect()
-        return dict(found) if isinstance(found, Mapping) else {"inspect()": found}
+        state = protocol.inspect()
+        return dict(state) if isinstance(state, Mapping) else {"inspect()": state}
     return dotted_attributes(protocol)
 
 
@@ -124,10 +124,10 @@ def message_text(kind: str, message: Any, names: Mapping[Address, str]) -> str:
             if isinstance(parsed := msgspec.msgpack.decode(value), (list, dict)):
                 return stable_text(parsed, names)
         value = value[:MAX_BYTES]
-        is_text = sum(32 <= one < 127 for one in value) >= 0.75 * len(value)
+        is_text = sum(32 <= byte < 127 for byte in value) >= 0.75 * len(value)
         return truncate(repr(value)[2:-1] if is_text else value.hex(), MAX_BYTES)
 
-    if any(one.__module__ == "p2pkit.aio.wire" for one in type(message).__mro__):
+    if any(base.__module__ == "p2pkit.aio.wire" for base in type(message).__mro__):
         # The other fields are a simulated header, which the program never sees.
         return f"{kind} {content(message.data)}".rstrip()
     _, fields = unpack(message)

@@ -190,5 +190,5 @@ def mean_interval(values: Iterable[float]) -> tuple[float, float]:
     mean = sum(kept) / len(kept)
     if len(kept) < 2:
         return mean, float("inf")
-    variance = sum((one - mean) ** 2 for one in kept) / (len(kept) - 1)
+    variance = sum((value - mean) ** 2 for value in kept) / (len(kept) - 1)
     return mean, NormalDist().inv_cdf(0.975) * sqrt(variance / len(kept))

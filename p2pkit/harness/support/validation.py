@@ -20,24 +20,28 @@ def is_number(value: Any) -> bool:
 
 def require_counts(**counts: Any) -> None:
     """Require integers of at least 1."""
-    for name, one in counts.items():
-        require(is_integer(one) and one >= 1, f"{name} must be an integer above 0", one)
+    for name, count in counts.items():
+        require(
+            is_integer(count) and count >= 1,
+            f"{name} must be an integer above 0",
+            count,
+        )
 
 
 def require_positive(**numbers: Any) -> None:
     """Require finite numbers above 0."""
-    for name, one in numbers.items():
-        is_right = is_number(one) and 0 < one < inf
-        require(is_right, f"{name} must be a finite number above 0", one)
+    for name, number in numbers.items():
+        is_right = is_number(number) and 0 < number < inf
+        require(is_right, f"{name} must be a finite number above 0", number)
 
 
 def seed_list(seeds: Any) -> list[int]:
     """Return the distinct seeds for a count or an iterable of seeds."""
-    found = range(seeds) if is_integer(seeds) else seeds
-    found = list(found) if isinstance(found, Iterable) else []
+    numbers = range(seeds) if is_integer(seeds) else seeds
+    numbers = list(numbers) if isinstance(numbers, Iterable) else []
     wanted = "seeds must be a count of at least 1, or integers such as range(100, 200)"
-    require(bool(found) and all(map(is_integer, found)), wanted, seeds)
-    return list(dict.fromkeys(map(int, found)))
+    require(bool(numbers) and all(map(is_integer, numbers)), wanted, seeds)
+    return list(dict.fromkeys(map(int, numbers)))
 
 
 def require(is_right: bool, wanted: str, given: Any) -> None:

@@ -163,7 +163,7 @@ def acknowledge() -> str:
 
 def report_stalls() -> None:
     """Name the handlers that are not returning, in a process that is about to exit."""
-    for stall in filter(None, [one.stall for one in _BY_THREAD.values()]):
+    for stall in filter(None, [watchdog.stall for watchdog in _BY_THREAD.values()]):
         _warn(f"Interrupted in {stall}")
 
 

@@ -65,8 +65,8 @@ def map_parallel(
                 yield index, run(case)
             else:
                 wait(running, SIGNAL_CHECK_S, FIRST_COMPLETED)
-            for one in [one for one in running if one.done()]:
-                yield running.pop(one), unpack(one.result())
+            for future in [future for future in running if future.done()]:
+                yield running.pop(future), unpack(future.result())
     finally:
         # A worker may end in the middle of a message. While this process holds the
         # workers' ends of the pipes, the pool would wait for the rest for ever.

@@ -186,7 +186,9 @@ def _warn_if_seeds_agree(cells: list[Cell], done: dict[int, Rows]) -> None:
 
 def _has_long_fraction(rows: Rows) -> bool:
     """Return whether a value has too many digits to repeat by chance, as 0 or 1 may."""
-    values = (one for row in rows for one in row.values() if isinstance(one, float))
+    values = (
+        value for row in rows for value in row.values() if isinstance(value, float)
+    )
     return any(abs(value - round(value, 6)) > 1e-12 for value in values)
 
 

@@ -204,5 +204,8 @@ def package_digest() -> str:
 
 def _libraries() -> list[Any]:
     """Return the version of Python, and the name and age of each installed package."""
-    found = [one for path in sys.path for one in Path(path).glob("*.*-info")]
-    return [sys.version, *sorted({(x.name, x.stat().st_mtime_ns) for x in found})]
+    packages = [package for path in sys.path for package in Path(path).glob("*.*-info")]
+    return [
+        sys.version,
+        *sorted({(package.name, package.stat().st_mtime_ns) for package in packages}),
+    ]

@@ -43,19 +43,25 @@ def make_cells(grid: Grid, seeds: int | Iterable[int]) -> list[Cell]:
 def distinct_labels(cells: list[Cell]) -> list[Cell]:
     """Return the cells as labels; equal ones would merge different conditions."""
     labels = [_labels(cell) for cell in cells]
-    for name in {name for one in labels for name in one}:
+    for name in {name for label in labels for name in label}:
         _number_equal_labels(name, cells, labels)
         # pandas has one missing value for None, NaN and an absent parameter.
-        gaps = [x for x in labels if (value := x.get(name)) is None or value != value]
-        if len({str(one.get(name, "")) for one in gaps}) > 1:
-            for one in gaps:
-                one |= {name: str(one[name])} if name in one else {}
+        gaps = [
+            label
+            for label in labels
+            if (value := label.get(name)) is None or value != value
+        ]
+        if len({str(label.get(name, "")) for label in gaps}) > 1:
+            for label in gaps:
+                label |= {name: str(label[name])} if name in label else {}
         # Beside a gap or a float, it also rounds integers to 53 bits.
-        if not all(isinstance(one.get(name), int) for one in labels):
-            for one in labels:
-                if isinstance(one.get(name), int) and abs(one[name]) > 2**53:
-                    one[name] = str(one[name])
-    [(cell, count)] = Counter(frozenset(one.items()) for one in labels).most_common(1)
+        if not all(isinstance(label.get(name), int) for label in labels):
+            for label in labels:
+                if isinstance(label.get(name), int) and abs(label[name]) > 2**53:
+                    label[name] = str(label[name])
+    [(cell, count)] = Counter(frozenset(label.items()) for label in labels).most_common(
+        1
+    )
     wanted = "each cell of a grid must occur once, and its values have distinct names"
     require(count == 1, wanted, f"{count} times {describe(dict(sorted(cell)))}")
     return labels
@@ -82,9 +88,9 @@ def _number_equal_labels(name: str, cells: list[Cell], labels: list[Cell]) -> No
 def _values(name: str, values: Any) -> list[Any]:
     is_single = isinstance(values, str | bytes | Mapping)
     is_list = isinstance(values, Iterable) and not is_single
-    found = [_native(value) for value in values] if is_list else []
-    require(bool(found), f"{name} in the grid must be a list of values", values)
-    return found
+    natives = [_native(value) for value in values] if is_list else []
+    require(bool(natives), f"{name} in the grid must be a list of values", values)
+    return natives
 
 
 def _native(value: Any) -> Any:
@@ -161,8 +167,8 @@ def tabulate(cells: list[Cell], done: Mapping[int, Rows]) -> pd.DataFrame:
     """Return the rows of the finished cells: parameters, seed, then measurements."""
     rows = [cells[i] | row for i in sorted(done) for row in done[i]]
     first = dict.fromkeys(name for cell in cells for name in cell if name != "seed")
-    for one in done.values():
-        refuse_parameters(one, first)
+    for cell_rows in done.values():
+        refuse_parameters(cell_rows, first)
     columns = dict.fromkeys([*first, "seed", *(name for row in rows for name in row)])
     table: pd.DataFrame = load("pandas", "view").DataFrame(rows, columns=list(columns))
     return table

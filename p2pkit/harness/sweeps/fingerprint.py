@@ -50,7 +50,7 @@ class _Describer(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
         if type(value) in (set, frozenset):
             return [type(value), sorted(value, key=repr)]
         if isinstance(value, CodeType):
-            return [getattr(value, one) for one in (*_CODE_FIELDS, "co_flags")]
+            return [getattr(value, field) for field in (*_CODE_FIELDS, "co_flags")]
         if isinstance(value, TypeVar):
             return [repr(value)]
         if isinstance(value, functools.cached_property):
@@ -76,10 +76,10 @@ class _Describer(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
         if isinstance(value, type):
             # First, since reading the annotations creates that attribute.
             hints = classes.resolve_annotations(value, get_annotations(value))
-            found = [name, type(value), value.__bases__, _attributes(value), hints]
+            parts = [name, type(value), value.__bases__, _attributes(value), hints]
             if issubclass(value, msgspec.Struct):
-                found.append(classes.struct_shape(value))
-            return found
+                parts.append(classes.struct_shape(value))
+            return parts
         if pickling.is_dispatcher(value):
             return [dict(value.registry)]
         if not isinstance(value, FunctionType):
@@ -94,8 +94,10 @@ class _Describer(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
             value.__kwdefaults__,
             value.__closure__,
             vars(value),
-            [] if _is_library(scope.get("__name__")) else [(x, scope[x]) for x in used],
-            [sys.modules[one] for one in modules.imported_by(value)],
+            []
+            if _is_library(scope.get("__name__"))
+            else [(key, scope[key]) for key in used],
+            [sys.modules[module] for module in modules.imported_by(value)],
         ]
 
     def _patches(self, home: str) -> list[modules.Assignment]:
@@ -104,7 +106,9 @@ class _Describer(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
             return []
         self._homes.add(home)
         names = sorted(pickling.protocol_package(home))
-        return [one for name in names for one in modules.assignments(name)]
+        return [
+            assignment for name in names for assignment in modules.assignments(name)
+        ]
 
 
 def _is_library(name: Any) -> bool:

@@ -71,10 +71,12 @@ def _summarize(table: pd.DataFrame, rates: set[str], confidence: float) -> pd.Da
         low, high = mean - half, mean + half
         if name in rates:
             low, high = low.clip(lower=0), high.clip(upper=1)
-            for at, seeds in enumerate(points[name].agg(lambda x: list(x.dropna()))):
+            for index, seeds in enumerate(
+                points[name].agg(lambda column: list(column.dropna()))
+            ):
                 if seeds and set(seeds) <= {0, 1}:
                     ends = _wilson(int(sum(seeds)), len(seeds), confidence)
-                    low.iloc[at], high.iloc[at] = ends
+                    low.iloc[index], high.iloc[index] = ends
         columns |= {name: mean, f"{name}_low": low, f"{name}_high": high}
         columns[f"{name}_seeds"] = count
     summary: pd.DataFrame = load("pandas", "view").DataFrame(columns)
@@ -133,7 +135,7 @@ def plot_intervals(
 
 
 def _positions(ax: Axes, values: pd.Series[Any]) -> Any:
-    """Return a parameter's values, or if not all are numbers, those of categories."""
+    """Return axis positions: the values if all are numbers, else category positions."""
     if all(isinstance(value, Real) and isfinite(value) for value in values):
         return values
     ticks = values.astype(object).where(values.notna(), "not set")
@@ -143,7 +145,7 @@ def _positions(ax: Axes, values: pd.Series[Any]) -> Any:
     label = axis.get_major_formatter()
     width = AXIS_CHARACTERS // len(set(texts)) + 1
     axis.set_major_formatter(
-        lambda at, _: fill(label(at), width, break_long_words=False)
+        lambda position, _: fill(label(position), width, break_long_words=False)
     )
     return axis.convert_units(texts)
 

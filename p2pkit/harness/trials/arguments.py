@@ -67,13 +67,13 @@ def _is_servers(servers: Any, nodes: int) -> bool:
 def properties(name: str, given: Any) -> tuple[Claim, ...]:
     """Return one property, or several, as a tuple."""
     is_many = isinstance(given, Iterable) and not isinstance(given, (str, Mapping))
-    found = tuple(given) if is_many else (given,)
-    for claim in found:
+    claims = tuple(given) if is_many else (given,)
+    for claim in claims:
         if any(inspect.unwrap(claim) is factory for factory in PROPERTY_FACTORIES):
             reason = f"{claim.__name__} makes a property: write {claim.__name__}(...)"
             raise LabError(reason)
         require(_is_unary(claim), f"{name} must be functions of the cluster", claim)
-    return found
+    return claims
 
 
 def validate_steps(plan: Any, ends_s: float, but: type) -> tuple[Step, ...]:
@@ -83,7 +83,7 @@ def validate_steps(plan: Any, ends_s: float, but: type) -> tuple[Step, ...]:
     """
     wanted = 'plan must be a list of steps such as Step(1.0, "kill", (2,)), and aims'
     require(isinstance(plan, Iterable), wanted, plan)
-    steps = tuple(one for one in plan if not isinstance(one, but))
+    steps = tuple(step for step in plan if not isinstance(step, but))
     for step in steps:
         is_step = isinstance(step, Step) and isinstance(step.args, (tuple, list))
         require(is_step and is_number(step.at_s), wanted, step)

@@ -69,11 +69,11 @@ def profile_protocol(trial: Definition) -> ProtocolProfile:
     recovery_s *= slowdown
     lasts_s, settles_s, rate_hz, *_ = _calm_mix(trial, recovery_s)
 
-    seen = Counter[Signal]()
+    counts = Counter[Signal]()
     timers_s = [0.0]
 
     def note(signal: Any, *_: Any) -> None:
-        seen[signal] += 1
+        counts[signal] += 1
 
     def probe(run: ClusterRun) -> None:
         Signals(run, note, None)
@@ -92,11 +92,13 @@ def profile_protocol(trial: Definition) -> ProtocolProfile:
         mix = FaultMix(lasts_s, 0.0, rate_hz, tuple(turns))
         if calibration_run(trial, Case(seed, trial.nodes, ()), mix, probe).is_storm:
             break
-    del seen[Signal("emits", "Joined")]  # the faults cause it themselves
+    del counts[Signal("emits", "Joined")]  # the faults cause it themselves
     mix = FaultMix(lasts_s, settles_s, rate_hz, is_contended=slowdown > 1)
-    signals = _useful_signals(seen)
+    signals = _useful_signals(counts)
     methods = tuple(sorted(trial.calls))
-    timer_s = max(x for x in timers_s if x <= MAX_TIMER_RATIO * recovery_s)
+    timer_s = max(
+        delay_s for delay_s in timers_s if delay_s <= MAX_TIMER_RATIO * recovery_s
+    )
     return ProtocolProfile(
         mix, recovery_s, latency_s, signals, sets_rate, timer_s, methods, sets_duration
     )
@@ -166,7 +168,7 @@ def _measure_recovery(trial: Definition) -> tuple[float, float]:
         mix = FaultMix(lasts_s, 0.0, PROBE_CALLS * min(trial.nodes, 10) / lasts_s)
         calm, found_s = _measure_reaction(trial, mix, 0.0, -1)
         fates = calm.book.fates()
-        delays_s = [delivery for fate in fates.values() for delivery in fate.deliveries]
+        delays_s = [delay_s for fate in fates.values() for delay_s in fate.deliveries]
         latency_s = max(1e-4, median(delays_s or [latency_s]))
         if calm.is_storm:
             break
@@ -180,7 +182,9 @@ def _measure_recovery(trial: Definition) -> tuple[float, float]:
         took_s = [known if known < inf else new for known, new in pairs]
         if max(took_s) < inf:
             break
-    return max([MIN_RECOVERY_S, *(one for one in took_s if one < inf)]), latency_s
+    return max(
+        [MIN_RECOVERY_S, *(time_s for time_s in took_s if time_s < inf)]
+    ), latency_s
 
 
 def _measure_reaction(
@@ -200,15 +204,15 @@ def _measure_reaction(
 
     played = calibration_run(trial, Case(0, trial.nodes, ()), mix, probe)
     # The first timeout is only the beginning of a recovery.
-    talk_s = 1.5 * min(one for one in sent_s if one >= 0)
+    talk_s = 1.5 * min(time_s for time_s in sent_s if time_s >= 0)
     return played, [_first_success_s(played, since_s, but), talk_s]
 
 
 def _first_success_s(played: Played, since_s: float, but: int) -> float:
     """Return how long it takes until every method that ever succeeds has succeeded."""
     done = [call for call in played.history if call.outcome == "ok"]
-    first_s = {one.verb: inf for one in done}
-    for one in done:
-        if one.began_s >= since_s and one.node != but:
-            first_s[one.verb] = min(first_s[one.verb], one.ended_s - since_s)
+    first_s = {call.verb: inf for call in done}
+    for call in done:
+        if call.began_s >= since_s and call.node != but:
+            first_s[call.verb] = min(first_s[call.verb], call.ended_s - since_s)
     return max(first_s.values(), default=inf)

@@ -70,7 +70,7 @@ def end_s(fault: Step) -> float:
 def names_nodes(recovers: bool | Stated) -> bool:
     """Return whether a trial refers to particular nodes as those that must serve."""
     stated = recovers.values() if isinstance(recovers, Mapping) else [recovers]
-    return not all(isinstance(one, bool | str) for one in stated)
+    return not all(isinstance(requirement, bool | str) for requirement in stated)
 
 
 def _stated_needs(stated: Stated, verbs: Collection[str], nodes: int) -> Iterator[Need]:
@@ -109,7 +109,7 @@ def find_unserved(
 def _calls_for(need: Need, calls: Sequence[Call]) -> list[Call]:
     verb, node = need
     own = [call for call in calls if call.verb == verb]
-    return own if node is None else [one for one in own if one.node == node]
+    return own if node is None else [call for call in own if call.node == node]
 
 
 def _servers(calls: Sequence[Call]) -> set[int]:
@@ -132,13 +132,14 @@ def services(calls: Sequence[Call]) -> dict[str, Service]:
 
 def _service(calls: Sequence[Call]) -> Service:
     done = [call for call in calls if call.outcome == "ok"]
-    first_s = {one.node: one.began_s for one in reversed(done)}
-    # A former leader is no server: it refuses once its successor has begun.
+    first_s = {call.node: call.began_s for call in reversed(done)}
+    # A former leader does not count as a server: it refuses calls once its successor
+    # has begun to serve.
     since_s = max(first_s.values())
     later = [call for call in calls if call.began_s > since_s]
     # A node may refuse a call because it is busy with one that then succeeds.
-    busy_s = {one.node: one.ended_s for one in done}
-    idle = {one.node for one in later if one.began_s >= busy_s.get(one.node, 0.0)}
+    busy_s = {call.node: call.ended_s for call in done}
+    idle = {call.node for call in later if call.began_s >= busy_s.get(call.node, 0.0)}
     refusers = idle - _servers(later)
     return Service(frozenset(first_s.keys() - refusers), frozenset(refusers))
 
@@ -188,19 +189,21 @@ class Inference(NamedTuple):
             nonlocal unmet
             unmet = self._unmet(list(cluster.history))
             # A node that refused without faults may have taken over.
-            others = {(x, n) for x, _ in unmet for n in self._service(x).refusers}
+            others = {
+                (verb, n) for verb, _ in unmet for n in self._service(verb).refusers
+            }
             return [*unmet, *sorted(others)]
 
         began_s = cluster.now()
         probes.repeat(to_call)
         now_s = cluster.now()
-        found = []
+        unserved = []
         for need, calls in unmet.items():
             is_due = self._is_due(need, cluster.run.is_virtual)
             is_probed = _is_probed(calls, began_s, now_s)
             waited_s = now_s - self.healed_s[None]
-            found.append(Unserved(*need, calls, waited_s, is_due, is_probed))
-        return found
+            unserved.append(Unserved(*need, calls, waited_s, is_due, is_probed))
+        return unserved
 
     def _service(self, verb: str) -> Service:
         return self.served.get(verb, _UNKNOWN)
@@ -282,18 +285,18 @@ def find_silent(probes: Probes, since_s: float) -> list[Unserved]:
     """
     cluster = probes.cluster
     later = [call for call in cluster.history if call.began_s >= since_s]
-    if "unknown" not in [one.outcome for one in later]:
+    if "unknown" not in [call.outcome for call in later]:
         return []
-    silent_s = _silent_since([one for one in later if probes.can_call(one.verb)])
+    silent_s = _silent_since([call for call in later if probes.can_call(call.verb)])
 
     def unanswered() -> _Unmet:
-        found = {}
+        unmet = {}
         for need, first_s in silent_s.items():
             recent = [call for call in cluster.history if call.began_s >= first_s]
             calls = _calls_for(need, recent)
             if all(call.outcome == "unknown" for call in calls):
-                found[need] = calls
-        return found
+                unmet[need] = calls
+        return unmet
 
     probes.repeat(unanswered)
     now_s = cluster.now()

@@ -62,7 +62,9 @@ class Probes:
         """Let generator clients make the calls; the `earlier` ones go on."""
         self._client = client
         # A new client could not release what an earlier one holds, such as a lock.
-        self._clients = {one.node: one for one in earlier if not one.has_ended}
+        self._clients = {
+            existing.node: existing for existing in earlier if not existing.has_ended
+        }
         self._pace = ClientPacing(self._rate_hz, patience_s, lambda _: True)
 
     def can_call(self, verb: str) -> bool:
@@ -99,7 +101,7 @@ class Probes:
         if self._rng.random() < LONE_SHARE:
             return calls[:1]
         enabling = self._shuffled(self._enabling(needs))
-        return [one for one in enabling if one not in calls] + calls
+        return [call for call in enabling if call not in calls] + calls
 
     def _enabling(self, needs: list[Need]) -> list[Need]:
         """Return other calls for a round, since ``pop`` may need a ``push`` first.
@@ -117,7 +119,7 @@ class Probes:
         wanted = set[tuple[str, int]]()
         for verb, node in needs:
             nodes = self._nodes if node is None else [node]
-            wanted.update((verb, one) for one in nodes)
+            wanted.update((verb, index) for index in nodes)
         return self._rng.sample(sorted(wanted), len(wanted))
 
     def _schedule(self, calls: list[tuple[str, int]]) -> None:
@@ -136,8 +138,8 @@ class Probes:
 
     def _run_clients(self, client: Client) -> None:
         """Resume the clients, and give a new one to each node that has none."""
-        for one in self._clients.values():
-            one.resume(self._pace)
+        for existing in self._clients.values():
+            existing.resume(self._pace)
         for node in self._nodes:
             old = self._clients.get(node)
             # Only the run without faults shows whether a client can be repeated, and

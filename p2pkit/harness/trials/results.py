@@ -196,14 +196,17 @@ class Played(NamedTuple):
     @property
     def failures(self) -> list[Failure]:
         """The statements that raised, in a node or in a property, with their values."""
-        found = self.crash, *(one.evidence.get("failure") for one in self.wrong)
-        return [one for one in found if one]
+        failures = (
+            self.crash,
+            *(verdict.evidence.get("failure") for verdict in self.wrong),
+        )
+        return [failure for failure in failures if failure]
 
     @property
     def broke_s(self) -> float | None:
         """When a property first failed, on the cluster's clock, if that is known."""
-        times_s = [one.evidence.get("at_s", inf) for one in self.wrong]
-        return min((one for one in times_s if one < inf), default=None)
+        times_s = [verdict.evidence.get("at_s", inf) for verdict in self.wrong]
+        return min((time_s for time_s in times_s if time_s < inf), default=None)
 
     def told(self) -> str:
         """Return the steps, and the messages with an unusual delay, as text."""
@@ -223,27 +226,40 @@ class Played(NamedTuple):
 
     def _format_delays(self, odd: DeliveryOverride) -> str:
         source, to, number, arrive_s, corrupt = odd
-        ways = [self.names.get(one) or format_address(one) for one in (source, to)]
+        ways = [
+            self.names.get(address) or format_address(address)
+            for address in (source, to)
+        ]
         at_s, place = self.book.sent.get((source, to, number), (inf, 0))
         at_s -= self.began_s
         own = (
             flight for flight in self.flights if [flight.source, flight.target] == ways
         )
-        kinds = [f" ({x.kind}, sent at {at_s:.3f} s)" for x in own if x.sent_s == at_s]
+        kinds = [
+            f" ({flight.kind}, sent at {at_s:.3f} s)"
+            for flight in own
+            if flight.sent_s == at_s
+        ]
         kind = "".join(kinds[place : place + 1])
-        fate = " and ".join(f"takes {one:.3f} s" for one in arrive_s) or "is lost"
+        fate = (
+            " and ".join(f"takes {delay_s:.3f} s" for delay_s in arrive_s) or "is lost"
+        )
         flipped = ", with a bit flipped" if corrupt else ""
         return f"{' to '.join(ways)}, message {number}{kind}: {fate}{flipped}"
 
     def __repr__(self) -> str:
         counts = f"operations: {self.operations}"
-        lines = [one.line() for one in self.wrong or self.undecided]
+        lines = [verdict.line() for verdict in self.wrong or self.undecided]
         if not self.wrong:
             result = "every property holds" if self.holds else "inconclusive"
-            lines += [x.line() for x in self.verdicts if x and "samples" in x.evidence]
+            lines += [
+                verdict.line()
+                for verdict in self.verdicts
+                if verdict and "samples" in verdict.evidence
+            ]
             return "\n".join([f"seed {self.case.seed}: {result} ({counts})", *lines])
         lines += map(str, self.failures)
-        calls = sorted(self.history, key=lambda one: one.began_s)
+        calls = sorted(self.history, key=lambda call: call.began_s)
         title = f"History ({counts}):"
         if len(calls) > MAX_CALLS:
             last_s = inf if self.broke_s is None else self.broke_s - self.began_s
@@ -315,9 +331,9 @@ class Seeds(NamedTuple):
         """Format the number of seeds that reached each event, message and fault."""
         lines = []
         for group, counts in self.reached.items():
-            seen = ", ".join(f"{name} {n:,}" for name, n in counts.items() if n)
+            reached = ", ".join(f"{name} {n:,}" for name, n in counts.items() if n)
             never = ", ".join(name for name, n in counts.items() if not n)
-            parts = seen, never and f"NEVER: {never}"
+            parts = reached, never and f"NEVER: {never}"
             lines.append(f"  {group}: {'; '.join(filter(None, parts))}")
         return "\n".join(["Seeds that reached", *lines]) if lines else ""
 
@@ -345,42 +361,46 @@ class Both(NamedTuple):
     real: Played
 
     def __bool__(self) -> bool:
-        return all(one.holds for one in self)
+        return all(played.holds for played in self)
 
     def rows(self) -> Iterator[tuple[str, float, float]]:
         """Yield each measurement with its value on both backends."""
         for verb in sorted({call.verb for call in self.virtual.history}):
-            ours, theirs = (_latencies_ms(one.history, verb) for one in self)
+            ours, theirs = (_latencies_ms(played.history, verb) for played in self)
             yield f"{verb}: answered", len(ours), len(theirs)
             yield f"{verb}: median ms", median(ours or [inf]), median(theirs or [inf])
-            hops, theirs_hops = (_hops(one.trace, verb) for one in self)
+            hops, theirs_hops = (_hops(played.trace, verb) for played in self)
             if hops and theirs_hops:
                 yield f"{verb}: mean hops", fmean(hops), fmean(theirs_hops)
-        sent, theirs_sent = (one.counters.sent for one in self)
+        sent, theirs_sent = (played.counters.sent for played in self)
         for kind in sorted({*sent, *theirs_sent}):
-            counts = (one.get(kind, Tally()).messages for one in (sent, theirs_sent))
+            counts = (
+                tallies.get(kind, Tally()).messages for tallies in (sent, theirs_sent)
+            )
             yield f"{kind}: sent", next(counts), next(counts)
 
     def __repr__(self) -> str:
         lines = [f"{'':<24}{'virtual':>10}{'real':>10}"]
         for name, *both in self.rows():
             near = max(both) - min(both) <= AGREEMENT_TOLERANCE * max(both)
-            values = "".join(f"{one:>10,.4g}" for one in both)
+            values = "".join(f"{value:>10,.4g}" for value in both)
             lines.append(f"{name:<24}{values}{'' if near else '  differs'}")
-        for name, one in zip(self._fields, self, strict=True):
-            lines.append(f"{name}: {one.outcome} (operations: {one.operations})")
+        for name, played in zip(self._fields, self, strict=True):
+            lines.append(f"{name}: {played.outcome} (operations: {played.operations})")
         return "\n".join(lines)
 
 
 def _hops(trace: Trace, verb: str) -> list[int]:
     """Return the hop count of each operation that reports its steps."""
     ended = (
-        one.event for one in select(trace, Finished) if isinstance(one.event, Finished)
+        record.event
+        for record in select(trace, Finished)
+        if isinstance(record.event, Finished)
     )
-    reported = (one.steps for one in ended if one.verb == verb and one.steps)
+    reported = (event.steps for event in ended if event.verb == verb and event.steps)
     return [max(step.hop for step in steps) for steps in reported]
 
 
 def _latencies_ms(calls: Iterable[Call], verb: str) -> list[float]:
     answered = (call for call in calls if (call.verb, call.outcome) == (verb, "ok"))
-    return [1000 * (one.ended_s - one.began_s) for one in answered]
+    return [1000 * (call.ended_s - call.began_s) for call in answered]

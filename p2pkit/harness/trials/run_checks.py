@@ -76,14 +76,16 @@ def recovers(record: RunRecord) -> Iterator[Verdict]:
 
     See Recovery, below.
     """
-    for one in record.probes.unserved:
-        where = "" if one.node is None else f" on {record.cluster[one.node].name}"
-        if one.is_failure:
-            last = one.calls[-1]
+    for unserved in record.probes.unserved:
+        where = (
+            "" if unserved.node is None else f" on {record.cluster[unserved.node].name}"
+        )
+        if unserved.is_failure:
+            last = unserved.calls[-1]
             when = "after it" if record.faults else "of a run without faults"
             detail = (
-                f"None of {len(one.calls):,} calls of {one.verb}{where} succeeded in "
-                f"the {one.waited_s:.0f} s {when}. "
+                f"None of {len(unserved.calls):,} calls of {unserved.verb}{where} "
+                f"succeeded in the {unserved.waited_s:.0f} s {when}. "
                 f"The last: {last.said()} ({last.result or 'no answer'}). If that is "
                 "intended, name the nodes that must serve with recovers=, or pass "
                 "recovers=False to the Trial."
@@ -92,8 +94,8 @@ def recovers(record: RunRecord) -> Iterator[Verdict]:
             return
         if record.is_recovery_stated:
             detail = (
-                f"The clients stopped calling {one.verb}{where}. Keep them calling, or "
-                "name only the other methods in recovers={...}."
+                f"The clients stopped calling {unserved.verb}{where}. Keep them "
+                "calling, or name only the other methods in recovers={...}."
             )
             yield _inconclusive(recovery.CLAIM, detail)
 
@@ -103,12 +105,13 @@ def deadlock(record: RunRecord) -> Iterator[Verdict]:
 
     Look for a deadlock, or pass ``recovers=False``.
     """
-    for one in record.probes.silent:
-        if one.is_probed and one.node is not None:
+    for silent in record.probes.silent:
+        if silent.is_probed and silent.node is not None:
             detail = (
-                f"{record.cluster[one.node].name} served {one.verb}, and then answered "
-                f"none of {len(one.calls):,} calls in {one.waited_s:.0f} s, without a "
-                f"fault. The first: {one.calls[0].said()}. If it is no deadlock, pass "
+                f"{record.cluster[silent.node].name} served {silent.verb}, and then "
+                f"answered none of {len(silent.calls):,} calls in "
+                f"{silent.waited_s:.0f} s, without a fault. "
+                f"The first: {silent.calls[0].said()}. If it is no deadlock, pass "
                 "recovers=False to the Trial."
             )
             yield _inconclusive(LIVE_CLAIM, detail)
@@ -122,12 +125,14 @@ def baseline(record: RunRecord) -> Iterator[Verdict]:
     """
     if not (record.faults and record.is_recovery_checked and _is_clean(record)):
         return
-    # The recovery check takes a node that hangs without faults for no server.
-    for one in record.baseline.undecided:
-        if one.claim == LIVE_CLAIM and not record.probes.silent:
-            yield replace(one, detail=f"In another run, {one.detail}")
-    for one in record.baseline.wrong:
-        yield _inconclusive(one.claim, f"Seed 0 fails without faults: {one.detail}")
+    # If a node hangs without faults, the recovery check assumes that it is no server.
+    for verdict in record.baseline.undecided:
+        if verdict.claim == LIVE_CLAIM and not record.probes.silent:
+            yield replace(verdict, detail=f"In another run, {verdict.detail}")
+    for verdict in record.baseline.wrong:
+        yield _inconclusive(
+            verdict.claim, f"Seed 0 fails without faults: {verdict.detail}"
+        )
 
 
 def asserts_enabled(_: RunRecord) -> Iterator[Verdict]:
@@ -187,7 +192,9 @@ def caveats(record: RunRecord) -> Iterator[str]:
         if step.at_s > record.ends_s:
             yield f"the run ended before '{step}'"
     yield from coverage.describe_idle(record.plan, record.faults, record.struck)
-    yield from filter(None, (one.evidence.get("caveat") for one in record.properties))
+    yield from filter(
+        None, (verdict.evidence.get("caveat") for verdict in record.properties)
+    )
     if record.state_reads.caveat and not record.state_reads.is_mistaken:
         yield record.state_reads.caveat
     if record.has_failed_rejoin:
@@ -207,11 +214,11 @@ def _recovery_caveats(record: RunRecord) -> Iterator[str]:
     # No verdict, as a client may assume that it starts on an unused system.
     for error in probes.client_errors:
         yield f"a client raised {error!r} in the recovery check"
-    for one in probes.unserved:
-        unchecked = f"recovery was not checked for {one.verb}"
-        if not one.is_due:
+    for unserved in probes.unserved:
+        unchecked = f"recovery was not checked for {unserved.verb}"
+        if not unserved.is_due:
             yield f"{unchecked}, as it may fail without faults"
-        elif not one.is_probed:
+        elif not unserved.is_probed:
             yield f"{unchecked}, as clients stopped calling it"
     # No verdict, as the probes ignore the rate that the trial has set.
     for claim in probes.broken_invariants:

@@ -142,12 +142,12 @@ def readable_keys(record: SeedsRecord) -> str:
     Look for a read that hangs or is refused for that key.
     """
     runs = (ChainMap(*run.keys_read) for run in record.runs)
-    seen = Counter(item for run in runs for item in run.items())
-    total = seen.total()
-    misses = sum(n for (_, ok), n in seen.items() if not ok)
-    for (key, _), n in seen.items():
+    reads = Counter(item for run in runs for item in run.items())
+    total = reads.total()
+    misses = sum(n for (_, ok), n in reads.items() if not ok)
+    for (key, _), n in reads.items():
         share = (misses - n + 1) / (total - n + 2)  # of other keys, by Laplace's rule
-        if not seen[key, True] and len(seen) * share**n < MAX_CHANCE:
+        if not reads[key, True] and len(reads) * share**n < MAX_CHANCE:
             return f"No read of the key {key} succeeded in {n:,} seeds."
     return ""
 
@@ -178,7 +178,7 @@ def summarize(seed: int, played: Played) -> RunSummary:
         played.is_storm,
         played.reached,
         played.exposure,
-        [key for key in keys if key is not None],
+        [keys_read for keys_read in keys if keys_read is not None],
     )
 
 

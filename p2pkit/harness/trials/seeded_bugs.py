@@ -44,9 +44,11 @@ def keeps_values(run: Any) -> Verdict:
     run[0].put(b"last")
     puts = [call for call in run.history if call.verb == "put" and call.outcome == "ok"]
     alive = [index for index, node in enumerate(run) if node.state == "alive"]
-    asked = [(alive[i % len(alive)], "get", (x.result,)) for i, x in enumerate(puts)]
+    asked = [
+        (alive[i % len(alive)], "get", (put.result,)) for i, put in enumerate(puts)
+    ]
     got = run.call_many(asked, return_errors=True)
-    wrong = [put for one, put in zip(got, puts, strict=True) if one != put.args[0]]
+    wrong = [put for value, put in zip(got, puts, strict=True) if value != put.args[0]]
     detail = f"The value of this call was lost: {wrong[0]}" if wrong else ""
     return Verdict(
         "stored values remain readable", len(puts) - len(wrong), len(puts), detail

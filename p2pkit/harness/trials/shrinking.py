@@ -104,16 +104,18 @@ class Shrinker:
         """Shrink a run in which each fault depends on the exact timing before it."""
         mix = self._reruns.mix(self.played.case.seed)
         self._budget = NEMESIS_BUDGET
-        found = [self.played, *self._simpler_mixes(mix)]
+        candidates = [self.played, *self._simpler_mixes(mix)]
         # Prefer runs with uniform latency: they need no list of individual delays.
-        found.sort(key=lambda one: (one.case.usual_s is None, _size(one)))
+        candidates.sort(key=lambda played: (played.case.usual_s is None, _size(played)))
         self._budget = 2 * NEMESIS_BUDGET
         shrunk = []
-        for self.played in found[:MAX_CANDIDATES]:
+        for self.played in candidates[:MAX_CANDIDATES]:
             self._shrink_in_short_runs(mix.settles_s)
             self._fewer_steps([self.played.case.luck])  # for a failure that occurs late
             shrunk.append(self.played)
-        self.played = min(shrunk, key=lambda x: (x.case.usual_s is None, _size(x)))
+        self.played = min(
+            shrunk, key=lambda played: (played.case.usual_s is None, _size(played))
+        )
         self._budget = NEMESIS_BUDGET / 2
         if self.played.case.usual_s is None:
             before = self.played
@@ -193,8 +195,14 @@ class Shrinker:
 
     def _failure_keys(self, played: Played) -> set[tuple[int, str, Any]]:
         """Identify each failure by its property, and by the line that raised."""
-        wrong = ((n, x) for n, x in enumerate(played.verdicts) if x.outcome == "fails")
-        return {(n, one.claim, one.evidence.get("where")) for n, one in wrong}
+        wrong = (
+            (n, verdict)
+            for n, verdict in enumerate(played.verdicts)
+            if verdict.outcome == "fails"
+        )
+        return {
+            (n, verdict.claim, verdict.evidence.get("where")) for n, verdict in wrong
+        }
 
     def network_seeds(self) -> list[int]:
         """Return the network seeds to try: more of them if runs are short.
@@ -202,7 +210,9 @@ class Shrinker:
         Removing a step changes the timing of later messages, so the remaining steps
         may fail only with other delays.
         """
-        messages = 1 + sum(one.messages for one in self.played.counters.sent.values())
+        messages = 1 + sum(
+            tally.messages for tally in self.played.counters.sent.values()
+        )
         affordable = MESSAGE_BUDGET // (messages * (1 + len(self.played.case.steps)))
         return [
             self.played.case.luck,
@@ -240,13 +250,13 @@ class Shrinker:
     def shrink_delays(self) -> None:
         """Give all messages one delay, except those that the failure needs."""
         first = self.played
-        found = list[Played]()
+        candidates = list[Played]()
         for luck in self.network_seeds():
             self.played = first
-            if len(found) < MAX_CANDIDATES and self.fails([luck]):
+            if len(candidates) < MAX_CANDIDATES and self.fails([luck]):
                 self._equalize_delays()
-                found.append(self.played)
-        self.played = min(found, key=_size, default=first)
+                candidates.append(self.played)
+        self.played = min(candidates, key=_size, default=first)
 
     def _equalize_delays(self) -> None:
         case = self.played.case
@@ -255,7 +265,9 @@ class Shrinker:
         if not took_s:
             return
         usual_s = round(median(took_s), 3)
-        odd = tuple((*key, one.deliveries, one.corrupt) for key, one in fates.items())
+        odd = tuple(
+            (*key, fate.deliveries, fate.corrupt) for key, fate in fates.items()
+        )
         if self.fails([case.luck], usual_s=usual_s, odd=odd):
             _shrink(odd, lambda some: self.fails([case.luck], odd=some))
             self._fewer_steps([case.luck])

@@ -287,7 +287,7 @@ class Execution:
             self._added_calls.append(step)
             step.begin(run)
 
-        planned = (one.args for one in case.steps if one.do == "call")
+        planned = (step.args for step in case.steps if step.do == "call")
         written = {
             frozen(args[2:]) for args in planned if args[1] in trial.open_loop.writes
         }
@@ -396,7 +396,7 @@ class Execution:
             trace=cluster.trace,
             verdicts=(),
             book=self.book,
-            names={one.address: one.name for one in cluster.run.records},
+            names={node.address: node.name for node in cluster.run.records},
             counters=cluster.counters,
             flights=relative_to(record.began_s, flights),
             overlay=self._overlay,
@@ -409,7 +409,7 @@ class Execution:
     def _has_failed(self, record: RunRecord) -> bool:
         if record.runaway is not None or not judging.no_crash(self.cluster):
             return True
-        return any(one.outcome == "fails" for one in record.properties)
+        return any(verdict.outcome == "fails" for verdict in record.properties)
 
     def _make_probes(self) -> Probes:
         trial = self.trial
@@ -424,7 +424,7 @@ class Execution:
         """Record the nodes that do not serve, or do not answer, after the faults."""
         run = self.cluster.run
         results = record.probes
-        is_whole = all(one.state == "alive" for one in run.records)
+        is_whole = all(node.state == "alive" for node in run.records)
         if not self.trial.recovers:
             results.skipped = "it is off" if record.faults else ""
         elif record.faults and not (is_whole and run.rules == self._calm_rules):
@@ -437,7 +437,7 @@ class Execution:
         probes = self._make_probes()
         healed_s = recovery.healing_times(record.faults, record.began_s)
         results.unserved = self._find_unserved(probes, record, healed_s)
-        if not any(one.is_failure for one in results.unserved):
+        if not any(unserved.is_failure for unserved in results.unserved):
             results.silent = recovery.find_silent(probes, healed_s[None])
             # On sockets, a method that never works would cost every run a long wait.
             if self.cluster.run.is_virtual and describe_no_success(record):
@@ -446,7 +446,9 @@ class Execution:
                 )
         results.client_errors = probes.client_errors
         invariants = self._invariants.verdicts()
-        results.broken_invariants = [x.claim for x in invariants if x.total and not x]
+        results.broken_invariants = [
+            verdict.claim for verdict in invariants if verdict.total and not verdict
+        ]
 
     def _find_unserved(
         self, probes: Probes, record: RunRecord, healed_s: dict[int | None, float]
@@ -458,7 +460,7 @@ class Execution:
             return recovery.find_unserved(probes, trial.recovers, verbs, healed_s[None])
         if not record.faults:
             return []
-        needs_setup = not trial.calls or any(one.do == "call" for one in trial.plan)
+        needs_setup = not trial.calls or any(step.do == "call" for step in trial.plan)
         served = self._served_without_faults(record)
         rule = recovery.Inference(served, trial.calls, needs_setup, healed_s)
         return rule.find_unserved(probes)

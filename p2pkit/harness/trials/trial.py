@@ -178,8 +178,8 @@ class Trial:
     ) -> None:
         arguments.require_workload(calls)
         validation.require_counts(nodes=nodes)
-        given = {"rate_hz": rate_hz, "lasts_s": lasts_s}
-        self.unset = {name for name, value in given.items() if value is None}
+        optional = {"rate_hz": rate_hz, "lasts_s": lasts_s}
+        self.unset = {name for name, value in optional.items() if value is None}
         rate_hz = 20.0 if rate_hz is None else rate_hz
         lasts_s = 2.0 if lasts_s is None else lasts_s
         validation.require_positive(rate_hz=rate_hz, lasts_s=lasts_s)
@@ -207,7 +207,7 @@ class Trial:
         plan = tuple(plan) if isinstance(plan, Iterator) else plan
         is_open = isinstance(chaos, Nemesis) and "lasts_s" in self.unset
         self.plan = arguments.validate_steps(plan, inf if is_open else 2 * lasts_s, Aim)
-        self.aims = tuple(one for one in plan if isinstance(one, Aim))
+        self.aims = tuple(aim for aim in plan if isinstance(aim, Aim))
         # By default, every message sent during the workload arrives before the end.
         max_s = min(lasts_s, MAX_LATENCY_S)
         self.link = link or Link(latency=Pareto(least_s=0.005, shape=1.0, most_s=max_s))
@@ -341,7 +341,7 @@ class Trial:
         calm.chaos = Chaos()
         calm.aims = ()
         calm._writes = set()
-        calm.plan = tuple(one for one in self.plan if one.do == "call")
+        calm.plan = tuple(step for step in self.plan if step.do == "call")
         return calm
 
     def _early_violation(self, case: Case, watched: bool) -> Played | None:
@@ -362,12 +362,14 @@ class Trial:
     def _with_overtime(self, played: Played, watched: bool) -> Played:
         """Return a longer rerun in which the properties hold, or else `played`."""
         case = played.case
-        claims = {one.claim for one in played.wrong}
+        claims = {verdict.claim for verdict in played.wrong}
         settles_s = self.mix(case.seed).settles_s
         for factor in OVERTIME_FACTORS:
             ends_s = (case.ends_s or 2 * self.lasts_s) + (factor - 1) * settles_s
             again = self._replay(structs.replace(case, ends_s=ends_s))
-            if not again.is_storm and claims.isdisjoint(x.claim for x in again.wrong):
+            if not again.is_storm and claims.isdisjoint(
+                verdict.claim for verdict in again.wrong
+            ):
                 again = self._replay(again.case, watched) if watched else again
                 return _note_overtime(again)
             if again.book.count() - played.book.count() > MAX_OVERTIME_MESSAGES:
@@ -465,8 +467,11 @@ class Trial:
         try:
             with infrequent_gc():
                 for part in self._run_batches(todo, workers, stops):
-                    by_seed.update((one.seed, one) for one in part)
-                    if any(x.is_storm or (stops and x.holds is False) for x in part):
+                    by_seed.update((summary.seed, summary) for summary in part)
+                    if any(
+                        summary.is_storm or (stops and summary.holds is False)
+                        for summary in part
+                    ):
                         break
                     if monotonic() > until_s:
                         return self._combine(len(done), done)
@@ -500,31 +505,31 @@ class Trial:
         if done == len(seeds):
             return
         size = max(1, int(done * BATCH_S / max(monotonic() - began_s, BATCH_S)))
-        parts = [seeds[at : at + size] for at in range(done, len(seeds), size)]
+        parts = [seeds[start : start + size] for start in range(done, len(seeds), size)]
         # A worker lacks patches to installed libraries, so it first repeats a seed.
         control = last if self.settings.get("carrier", "virtual") == "virtual" else []
-        cases = [[one.seed] for one in control] + parts
+        cases = [[summary.seed] for summary in control] + parts
         shared = map_parallel(self._run_seeds, cases, workers, here_too=True)
-        for index, found in shared:
+        for index, summaries in shared:
             if index >= len(control):
-                yield found
-            elif found != control:
+                yield summaries
+            elif summaries != control:
                 shared.close()
                 _say("The seeds run in one process: a worker gave a different result.")
                 yield from map(self._run_seeds, parts)
 
     @watchdog.running()
     def _run_seeds(self, seeds: list[int]) -> list[RunSummary]:
-        found = []
+        summaries = []
         for seed in seeds:
             played = self.play(seed)
-            found.append(seed_checks.summarize(seed, played))
+            summaries.append(seed_checks.summarize(seed, played))
             if played.is_storm:  # it ends the search
                 break
             del played
             # A closed cluster is cyclic garbage: cheapest to free while it is cached.
             gc.collect(1)
-        return found
+        return summaries
 
     @watchdog.running()
     def shrink(self, played: Played, within_s: float = SHRINK_S) -> Played:
@@ -562,14 +567,14 @@ class Trial:
             If no seed fails, but one is inconclusive.
         """
         __tracebackhide__ = True  # pytest shows the test instead
-        found = self.seeds(self.usual_seeds if seeds is None else seeds, stops=True)
-        if found.failed:
-            raise Broken(self, found, self.example(found))
-        if found.is_interrupted:
-            raise KeyboardInterrupt(repr(found))
-        if found.unknown:
-            raise Inconclusive(repr(found), self, self.example(found))
-        _say(repr(found))
+        results = self.seeds(self.usual_seeds if seeds is None else seeds, stops=True)
+        if results.failed:
+            raise Broken(self, results, self.example(results))
+        if results.is_interrupted:
+            raise KeyboardInterrupt(repr(results))
+        if results.unknown:
+            raise Inconclusive(repr(results), self, self.example(results))
+        _say(repr(results))
 
     def explore(
         self,
@@ -631,7 +636,9 @@ class Trial:
                 "property is not deterministic; try p2pkit test --twice"
             )
             raise LabError(reason)
-        is_stuck = any(one.claim == judging.NOT_STUCK_CLAIM for one in played.wrong)
+        is_stuck = any(
+            verdict.claim == judging.NOT_STUCK_CLAIM for verdict in played.wrong
+        )
         return self.shrink(played, 0.0 if is_stuck else SHRINK_S)
 
     def check_often(self, odds: float, seeds: int | None = None) -> Rate:
@@ -668,25 +675,27 @@ class Trial:
             return bool(done[-1].holds)
 
         rate = try_often(holds, todo, odds)
-        found = self._combine(len(done), done)
-        counts = f"(operations: {found.operations})"
-        if len(found.failed) > rate.planned - rate.needed:
+        results = self._combine(len(done), done)
+        counts = f"(operations: {results.operations})"
+        if len(results.failed) > rate.planned - rate.needed:
             required = f"{odds:.0%} is required {counts}"
             reason = f"the properties held in {rate}, but {required}"
             raise AssertionError(reason)
-        if not rate.is_enough or not any(found.tried.values()):
+        if not rate.is_enough or not any(results.tried.values()):
             reason = (
-                f"inconclusive: of {len(done)} runs, {len(found.failed)} fail and "
-                f"{len(found.unknown)} are inconclusive {counts}\n{found.reason}"
+                f"inconclusive: of {len(done)} runs, {len(results.failed)} fail and "
+                f"{len(results.unknown)} are inconclusive {counts}\n{results.reason}"
             )
-            raise Inconclusive(reason, self, self.play(found.unknown[0], watched=True))
+            raise Inconclusive(
+                reason, self, self.play(results.unknown[0], watched=True)
+            )
         if len(todo) < enough:
             reason = (
                 f"inconclusive: {len(todo)} seeds cannot show a probability of "
                 f"{odds:g}, even if all hold: pass seeds={enough} or more {counts}"
             )
             raise Inconclusive(reason, self)
-        _say(f"the properties held in {rate}\n{found.limits}")
+        _say(f"the properties held in {rate}\n{results.limits}")
         return rate
 
     def _combine(self, planned: int, done: Iterable[RunSummary]) -> Seeds:
