@@ -98,13 +98,13 @@ def judge_at_end(claim: Claim, cluster: Cluster) -> Verdict:
     return verdict
 
 
-def _fix_hint(found: Any) -> str:
-    if iscoroutine(found):
-        found.close()  # or Python also warns that it was never awaited
+def _fix_hint(returned: Any) -> str:
+    if iscoroutine(returned):
+        returned.close()  # or Python also warns that it was never awaited
         return "define it with def, not async def"
-    if callable(found):
+    if callable(returned):
         return "call that function with the cluster, or list it as a property itself"
-    if isinstance(found, Iterable) and not isinstance(found, (str, bytes)):
+    if isinstance(returned, Iterable) and not isinstance(returned, (str, bytes)):
         return "return all(...) of several results, or use assert with a message"
     return "return a comparison, or use assert"
 

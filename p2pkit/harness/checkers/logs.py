@@ -239,8 +239,8 @@ class _Logs:
                     )
                     yield what, self.entries[key, skipped][1], poll
 
-    def _check_offsets(self, key: str, seen: list[tuple[int, Call]]) -> Anomalies:
-        for (old, earlier), (new, later) in pairwise(seen):
+    def _check_offsets(self, key: str, polled: list[tuple[int, Call]]) -> Anomalies:
+        for (old, earlier), (new, later) in pairwise(polled):
             polls = (later,) if earlier is later else (earlier, later)
             step = f"in {key!r}, offset {new} follows {old}"
             if new <= old:

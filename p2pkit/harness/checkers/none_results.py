@@ -210,9 +210,9 @@ def _callee(steps: list[Instruction], call: Instruction) -> Name:
     return _name_at(steps, loads[0]) if loads and calls == {call.positions} else ()
 
 
-def _name_at(steps: list[Instruction], at: int) -> Name:
-    attributes = takewhile(lambda x: x.opname in ATTRIBUTE_LOADS, steps[at + 1 :])
-    return steps[at].argval, *(attribute.argval for attribute in attributes)
+def _name_at(steps: list[Instruction], index: int) -> Name:
+    attributes = takewhile(lambda x: x.opname in ATTRIBUTE_LOADS, steps[index + 1 :])
+    return steps[index].argval, *(attribute.argval for attribute in attributes)
 
 
 def _last_line(steps: list[Instruction], step: Instruction) -> int:

@@ -71,7 +71,7 @@ def isolated(calls: Sequence[Call], model: str) -> Verdict:
     Examples
     --------
     >>> steps = [["r", 1, None], ["w", 2, 1]], [["r", 2, None], ["w", 1, 1]]
-    >>> skew = [Call(0, "txn", (one,), 0.0, 1.0, "ok", one) for one in steps]
+    >>> skew = [Call(0, "txn", (txn,), 0.0, 1.0, "ok", txn) for txn in steps]
     >>> isolated(skew, "serializable").outcome
     'fails'
     """

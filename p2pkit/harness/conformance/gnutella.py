@@ -148,10 +148,10 @@ class Neighbor:
 
 
 def _forwarded_messages(
-    one: Neighbor, other: Neighbor, guid: bytes
+    sender: Neighbor, other: Neighbor, guid: bytes
 ) -> list[GnutellaMessage]:
     """Return the messages with this id that reach `other` before a final query."""
-    received = _await_query(other, one.ask("conform last"))
+    received = _await_query(other, sender.ask("conform last"))
     return [message for its, message in received if its == guid]
 
 

@@ -42,10 +42,10 @@ class TimerFacts(NamedTuple):
     serial: int
 
 
-def _facts_of(timers: Timers, at: int) -> TimerFacts:
-    timer = timers.pending[at]
+def _facts_of(timers: Timers, index: int) -> TimerFacts:
+    timer = timers.pending[index]
     tids = timer.call.unanswered() if isinstance(timer.call, Deadline) else ()
-    order = timers.can_be_next(at), timers.companions(at)
+    order = timers.can_be_next(index), timers.companions(index)
     return TimerFacts(
         timer.name, timer.due_s, timer.delay_s, *order, tids, timer.serial
     )

@@ -242,11 +242,11 @@ class Walker(Explorer):
                         steps = shorter
         return steps
 
-    def _without(self, steps: list[Transition], at: int) -> list[Transition]:
+    def _without(self, steps: list[Transition], index: int) -> list[Transition]:
         """Return a run without one step, and without the steps that depend on it."""
-        shorter = steps[:at]
-        state = steps[at].before
-        for wanted in steps[at + 1 :]:
+        shorter = steps[:index]
+        state = steps[index].before
+        for wanted in steps[index + 1 :]:
             step = self._most_like(wanted, state)
             if step is not None and self._is_assumed(step.after):
                 shorter.append(step)

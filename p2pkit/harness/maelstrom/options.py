@@ -113,8 +113,8 @@ class Options(msgspec.Struct, frozen=True, kw_only=True):
         return Link(latency=Constant(self.latency_s))
 
 
-def _require_choice(flag: str, choices: Collection[str], *given: str) -> None:
-    for choice in given:
+def _require_choice(flag: str, choices: Collection[str], *chosen: str) -> None:
+    for choice in chosen:
         if choice not in choices:
             close = get_close_matches(choice, choices, 1, 0.8)
             guess = f" (did you mean {close[0]}?)" if close else ""

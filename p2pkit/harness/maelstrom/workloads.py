@@ -255,16 +255,16 @@ class LinKv(Workload):
         if is_change and call.outcome == "ok" and call.result is not False:
             register.recent.append(call.args[-1])
 
-    def _request(self, one: _Register) -> Request:
-        key = {"key": one.key}
-        value = one.values.pop()
+    def _request(self, register: _Register) -> Request:
+        key = {"key": register.key}
+        value = register.values.pop()
         draw = self.rng.random()
         if draw < 1 / 2:
             unset = {wire.NO_SUCH_KEY: None}
             return Request("read", key, "value", int | None, answers=unset)
         if draw < 2 / 3:
             return Request("write", key | {"value": value})
-        values = {"from": self.rng.choice(one.recent), "to": value}
+        values = {"from": self.rng.choice(register.recent), "to": value}
         answers = {wire.NO_SUCH_KEY: False, wire.PRECONDITION_FAILED: False}
         return Request("cas", key | values, default=True, answers=answers)
 

@@ -149,10 +149,10 @@ def called(function: Callable[..., Any], where: str, *args: Any) -> Any:
     return as_returned(result)
 
 
-def _missing_message(name: str, kind: str, found: Any) -> str:
-    if found is None:
+def _missing_message(name: str, kind: str, definition: Any) -> str:
+    if definition is None:
         return f"there is no {kind} {name} yet: run the cell that defines it"
-    return f"{name} should be a {kind}, but is of type {type(found).__name__}"
+    return f"{name} should be a {kind}, but is of type {type(definition).__name__}"
 
 
 def _adds_behavior(kind: type[Any], above: type[Any]) -> bool:

@@ -143,12 +143,12 @@ def _sample_timers(run: ClusterRun, found_s: list[float]) -> None:
     ]
 
 
-def _useful_signals(seen: Counter[Signal]) -> dict[Signal, float]:
+def _useful_signals(counts: Counter[Signal]) -> dict[Signal, float]:
     """Return each signal's count per run, omitting values of many-valued attributes."""
-    values = Counter(name for verb, name, _ in seen if verb == "becomes")
+    values = Counter(name for verb, name, _ in counts if verb == "becomes")
     return {
         Signal(verb, name, detail): count / len(SURVEY_FAULTS)
-        for (verb, name, detail), count in sorted(seen.items(), key=repr)
+        for (verb, name, detail), count in sorted(counts.items(), key=repr)
         if verb != "becomes"
         or (values[name] <= MAX_VALUES and isinstance(detail, (str, bool, Enum)))
     }

@@ -527,10 +527,12 @@ def lacks_success(calls: Sequence[Call], since_s: float = -inf) -> bool:
 def relative_to(began_s: float, some: Iterable[T]) -> tuple[T, ...]:
     """Return calls or message records with times relative to `began_s`."""
 
-    def shift(one: Any) -> Any:
+    def shift(record: Any) -> Any:
         names = "began_s", "ended_s", "sent_s", "heard_s"
-        known = (name for name in names if getattr(one, name, None) is not None)
-        return structs.replace(one, **{x: getattr(one, x) - began_s for x in known})
+        known = (name for name in names if getattr(record, name, None) is not None)
+        return structs.replace(
+            record, **{x: getattr(record, x) - began_s for x in known}
+        )
 
     return tuple(map(shift, some) if began_s else some)
 
