@@ -117,10 +117,10 @@ def _copied_in_process(value: Any) -> Any:
     class Writer(pickle.Pickler):
         dispatch_table = _Reducers()
 
-        def persistent_id(self, one: Any) -> int | None:
-            if not isinstance(one, type | FunctionType):
+        def persistent_id(self, part: Any) -> int | None:
+            if not isinstance(part, type | FunctionType):
                 return None
-            shared.append(one)
+            shared.append(part)
             return len(shared) - 1
 
     class Reader(pickle.Unpickler):

@@ -33,11 +33,11 @@ def same_work(
     See `one_run` for the conditions and the columns; `dht` names the protocol.
     """
 
-    def one(case: tuple[type[Any], int]) -> dict[str, Any]:
+    def measure_run(case: tuple[type[Any], int]) -> dict[str, Any]:
         dht, seed = case
         return {"dht": dht.__name__, "seed": seed, **one_run(dht, seed, **conditions)}
 
-    return each(one, product(protocols, seeds))
+    return each(measure_run, product(protocols, seeds))
 
 
 def one_run(

@@ -114,7 +114,7 @@ def compare(
     """
     methods = {way: (build, use) for way, build, use in METHODS}
 
-    def one(way: str, seed: int) -> list[dict[str, Any]]:
+    def measure_run(way: str, seed: int) -> list[dict[str, Any]]:
         build, use = methods[way]
         rows: list[dict[str, Any]] = []
         rng = seeded(seed, "discovery", way)
@@ -128,7 +128,7 @@ def compare(
                     rows += [{"after": after, **row} for row in discovered]
         return rows
 
-    return sweep_rows(one, {"way": list(methods)}, seeds)
+    return sweep_rows(measure_run, {"way": list(methods)}, seeds)
 
 
 def _run_method(cluster: Cluster, use: Any, rng: Any) -> list[dict[str, Any]]:

@@ -115,10 +115,10 @@ def compare(
     design.
     """
 
-    def one(design: str, seed: int) -> list[dict[str, Any]]:
+    def measure_run(design: str, seed: int) -> list[dict[str, Any]]:
         content = draw_content(nodes, files, budget, seed)
         changes = (settings or {}).get(design, {})
         with network(design, content, seed, **changes) as cluster:
             return questions(cluster, content, count, seed)
 
-    return sweep_rows(one, {"design": list(DESIGNS)}, seeds)
+    return sweep_rows(measure_run, {"design": list(DESIGNS)}, seeds)

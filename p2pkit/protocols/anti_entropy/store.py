@@ -199,8 +199,8 @@ class MergeRule(Protocol):
         """Return one clock that summarizes all the versions."""
         ...
 
-    def has_newer(self, one: Clock, other: Clock) -> bool:
-        """Return whether clock `one` covers a write that `other` lacks."""
+    def has_newer(self, clock: Clock, other: Clock) -> bool:
+        """Return whether `clock` covers a write that `other` lacks."""
         ...
 
 
@@ -221,9 +221,9 @@ class LastWriter:
         """Return the single version's writer and timestamp as a clock."""
         return (_latest(standing[0].clock),) if standing else ()
 
-    def has_newer(self, one: Clock, other: Clock) -> bool:
-        """Return whether `one` is the later clock, by timestamp and then writer id."""
-        (writer, time) = _latest(one)
+    def has_newer(self, clock: Clock, other: Clock) -> bool:
+        """Return whether `clock` is the later one, by timestamp and then writer id."""
+        (writer, time) = _latest(clock)
         (other_writer, other_time) = _latest(other)
         return (time, writer) > (other_time, other_writer)
 
@@ -275,11 +275,11 @@ class VersionVectors:
                 counts[writer] = max(count, counts.get(writer, 0))
         return _sorted_clock(counts)
 
-    def has_newer(self, one: Clock, other: Clock) -> bool:
-        """Whether `one` counts a write that `other` does not."""
+    def has_newer(self, clock: Clock, other: Clock) -> bool:
+        """Return whether `clock` counts a write that `other` does not."""
         known = dict(other)
         others = known.get(OTHERS, 0)
-        return any(count > known.get(writer, others) for writer, count in one)
+        return any(count > known.get(writer, others) for writer, count in clock)
 
 
 def merge_rule_for(
