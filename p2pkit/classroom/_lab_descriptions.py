@@ -17,10 +17,10 @@ from p2pkit.core.description import (
     Description,
     Drawing,
     Look,
+    Narration,
     PanelTable,
     Script,
     State,
-    _Narration,
 )
 from p2pkit.protocols import spread_drawing
 from p2pkit.protocols.useful import of_class
@@ -74,7 +74,7 @@ GOSSIP = Description(
     ),
     colors=("Tell", "Known", "Digest", "Want"),
     useful=of_class("Tell"),
-    _narration=_Narration(sentences.rumor),
+    _narration=Narration(sentences.rumor),
 )
 
 SEARCH = Description(
@@ -82,7 +82,7 @@ SEARCH = Description(
     drawing=textbook.FLOODING.drawing,
     colors=("Query", "Walk", "Hit"),
     useful=of_class("Hit"),
-    _narration=_Narration(_narrate),
+    _narration=Narration(_narrate),
 )
 
 # Labs 3, 4 and 7: the DHTs.
@@ -144,7 +144,7 @@ CHORD = Description(
         distance=lambda node_id, key: (node_id - key) % textbook.ID_SPACE,
     ),
     useful=of_class("Found", "Store"),
-    _narration=_Narration(_narrate, requests=("Find",)),
+    _narration=Narration(_narrate, requests=("Find",)),
 )
 
 
@@ -178,7 +178,7 @@ KADEMLIA = Description(
     colors=("FindValue", "Store", "FindNode", "Nodes", "Value"),
     state=_BUCKETS,
     useful=of_class("Value", "Store"),
-    _narration=_Narration(_narrate, requests=("FindNode", "FindValue", "Store")),
+    _narration=Narration(_narrate, requests=("FindNode", "FindValue", "Store")),
 )
 
 KEEPERS = replace(

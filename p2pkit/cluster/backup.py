@@ -155,7 +155,7 @@ def _read(path: Path, remedy: str) -> bytes:
     raise BackupError(reason)
 
 
-def _saved_places(run: ClusterRun, disks: Sequence[SavedState]) -> dict[str, Address]:
+def saved_places(run: ClusterRun, disks: Sequence[SavedState]) -> dict[str, Address]:
     """Return the address that each node had in the saved cluster, as far as is known.
 
     A seed chooses one port for all nodes, or one IP address if they share it. So a
@@ -176,7 +176,7 @@ def _saved_places(run: ClusterRun, disks: Sequence[SavedState]) -> dict[str, Add
     return there if are_distinct and saved.items() <= there.items() else here
 
 
-def _require_places(
+def require_places(
     places: dict[str, Address],
     folder: Path,
     disks: Sequence[SavedState],

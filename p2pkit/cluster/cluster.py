@@ -30,7 +30,7 @@ from p2pkit.cluster.backends.carrier import require_outside_callback
 from p2pkit.cluster.backends.external import is_external
 from p2pkit.cluster.class_warnings import warn_of_mistakes
 from p2pkit.cluster.control import in_flight, journal
-from p2pkit.cluster.control.calls import Call, CallBatch, _MeasuredBatch
+from p2pkit.cluster.control.calls import Call, CallBatch, MeasuredBatch
 from p2pkit.cluster.control.convergence import settle
 from p2pkit.cluster.control.joining import (
     join,
@@ -377,7 +377,7 @@ class Cluster:
         run = self.run
         with closing(progress(self._options.progress, "converging", len(self))) as bar:
             limit_s = self._timeout_s(timeout_s)
-            settle(run, limit_s, bar, nemesis._has_pending_steps)
+            settle(run, limit_s, bar, nemesis.has_pending_steps)
         self._check_topology()
         self._is_topology_checked = True  # later changes may be the caller's own
         run.report()
@@ -549,7 +549,7 @@ class Cluster:
         limit_s = self._timeout_s(timeout_s)
         run = self.run
         start = partial(run.call_for_user, is_batch=True)
-        batch = _MeasuredBatch if run.watching.operations.is_measuring else CallBatch
+        batch = MeasuredBatch if run.watching.operations.is_measuring else CallBatch
         done = batch(start, calls).run(run.carrier, in_flight, limit_s)
         if return_errors:
             return [future.exception() or future.result() for future in done]
@@ -925,11 +925,11 @@ class Cluster:
             could not be restored; the rest is restored.
         """
         from p2pkit.cluster.backup import (
-            _require_places,
-            _saved_places,
             backup_date_s,
             read_backup,
             replay,
+            require_places,
+            saved_places,
         )
         from p2pkit.protocols.recovery import recovery_of
 
@@ -946,9 +946,9 @@ class Cluster:
             return
         places = {node.name: node.address for node in run.records}
         if self._has_seeded_addresses():
-            places = _saved_places(run, disks)
+            places = saved_places(run, disks)
         needs_ids = has_seeded_addresses(self._task)
-        _require_places(
+        require_places(
             places, Path(folder), disks, in_place=in_place, needs_ids=needs_ids
         )
         if run.is_virtual:  # runs share a start date, so the disks may be dated later
@@ -993,11 +993,11 @@ class Cluster:
             Whether to use only attributes that GraphML and GEXF can hold: `kinds` is
             then joined by commas, and the text `hex_id` replaces `id`.
         """
-        from p2pkit.observe.graph import _with_plain_attributes, overlay_graph
+        from p2pkit.observe.graph import overlay_graph, with_plain_attributes
 
         graph = overlay_graph(self.run.snapshot(details=False))
         self._mark_victims(graph)
-        return _with_plain_attributes(graph) if plain else graph
+        return with_plain_attributes(graph) if plain else graph
 
     def _mark_victims(self, graph: nx.DiGraph[str]) -> None:
         """Give victims their role; a snapshot has every added node as an attacker."""

@@ -8,7 +8,7 @@ from p2pkit.cluster.control.calls import require_method
 from p2pkit.cluster.control.members import NodeRecord
 from p2pkit.cluster.control.run import ClusterRun
 from p2pkit.core import Address, Counters, Id, format_address
-from p2pkit.core.addresses import _id_text
+from p2pkit.core.addresses import id_text
 from p2pkit.core.context import public_methods
 
 
@@ -141,4 +141,4 @@ class Node:
 
     def __repr__(self) -> str:
         where = format_address(self.address)
-        return f"<Node {self.name} {_id_text(self.id)} at {where}, {self.state}>"
+        return f"<Node {self.name} {id_text(self.id)} at {where}, {self.state}>"

@@ -104,7 +104,7 @@ class Id(int):
 
     def __repr__(self) -> str:
         rest = "…" if self >= 2**32 else ""
-        return f"Id({_id_text(self)}{rest})"
+        return f"Id({id_text(self)}{rest})"
 
 
 def short(number: int, id_bits: int = 160) -> str:
@@ -118,7 +118,7 @@ def short(number: int, id_bits: int = 160) -> str:
     return f"{int(number):0{id_bits // 4}x}"[:8]
 
 
-def _id_text(number: int) -> str:
+def id_text(number: int) -> str:
     """Return 8 digits of an id of unknown width; a lab's has at most 32 bits."""
     return short(number, 32 if int(number) < 2**32 else 160)
 
@@ -136,7 +136,7 @@ class Contact(msgspec.Struct, frozen=True, gc=False, cache_hash=True):
     address: Address
 
     def __str__(self) -> str:
-        return f"{_id_text(self.id)}@{format_address(self.address)}"
+        return f"{id_text(self.id)}@{format_address(self.address)}"
 
 
 class Edge(msgspec.Struct, frozen=True, gc=False):

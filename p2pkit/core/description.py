@@ -73,7 +73,7 @@ class Attack(NamedTuple):
     settings: Mapping[str, Any] = {}
 
 
-class _Spoof(NamedTuple):
+class Spoof(NamedTuple):
     """A request to deliver a datagram with a forged source, as `Cluster.forge`."""
 
     source: Address
@@ -293,7 +293,7 @@ class Peer(NamedTuple):
     key: int | Address
 
 
-class _Value(NamedTuple):
+class PlainCell(NamedTuple):
     """A table cell with any plain value, whose addresses are shown as names."""
 
     value: Any
@@ -482,7 +482,7 @@ class State:
         validate(is_count or isinstance(self.copies, str | None), wanted, self.copies)
 
 
-class _Narration(NamedTuple):
+class Narration(NamedTuple):
     """What a class says about its messages, for the story of an operation."""
 
     narrate: Narrator | None = None  # a listing has its guide's
@@ -565,4 +565,4 @@ class Description:
     guide: Guide | str | None = field(default=None, kw_only=True)
     state: State | None = field(default=None, kw_only=True)
     useful: Callable[[Any], object] | None = field(default=None, kw_only=True)
-    _narration: _Narration | None = field(default=None, kw_only=True, repr=False)
+    _narration: Narration | None = field(default=None, kw_only=True, repr=False)

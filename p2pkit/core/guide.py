@@ -78,7 +78,7 @@ Narrator = Callable[[str, str, Any, Callable[[Address], str]], str]
 to names; or an empty one."""
 
 
-class _Listing(NamedTuple):
+class Listing(NamedTuple):
     """The class for which a guide's reasons hold, and what its copies are told instead.
 
     A copy gets the guide only if it behaves as this class in a rehearsal. That runs
@@ -126,7 +126,7 @@ class Guide:
     options: Mapping[str, Any] = field(default_factory=dict)
     edges: Sequence[str] = ()
     action: Callable[[Stage, list[Sent]], Script] | None = None
-    _listing: _Listing | None = field(default=None, kw_only=True, repr=False)
+    _listing: Listing | None = field(default=None, kw_only=True, repr=False)
 
     def __post_init__(self) -> None:
         if len(self.legend) > MAX_LEGEND_ENTRIES:

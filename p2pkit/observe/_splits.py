@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Sequence
 
-from p2pkit.observe.converged import _components, edge_kinds
+from p2pkit.observe.converged import connected_groups, edge_kinds
 from p2pkit.observe.ring import SUCCESSOR, cycles_of, positions_from_edges
 from p2pkit.observe.snapshot import NodeSnapshot
 
@@ -19,7 +19,7 @@ def describe_split(nodes: Sequence[NodeSnapshot]) -> str:
         names = _listed(owners[position] for ring in rings[1:] for position in ring)
         count = "two" if len(rings) == 2 else len(rings)
         return f"{count} rings have not merged, with {names} outside the largest"
-    groups = sorted(_components(nodes), key=len, reverse=True)
+    groups = sorted(connected_groups(nodes), key=len, reverse=True)
     if len(groups) < 2:
         return ""
     names = _listed(node.name for group in groups[1:] for node in group)

@@ -16,7 +16,7 @@ from typing import Any, Protocol
 
 from p2pkit import core
 from p2pkit.core import Id, P2PError
-from p2pkit.core.addresses import _id_text
+from p2pkit.core.addresses import id_text
 from p2pkit.core.state import UNREADABLE, copies_of, id_bits_of, state_of
 from p2pkit.observe import converged as rule
 from p2pkit.observe.refusals import (
@@ -315,7 +315,7 @@ def _judge_holders(number: int, held: list[str], want: list[str], size: int) -> 
     if missing:
         detail = f"Missing at {', '.join(missing)}. {detail}"
     evidence = {"holders": held, "missing": missing, "extra": extra}
-    claim = f"the {len(want)} closest alive nodes hold {_id_text(number)}"
+    claim = f"the {len(want)} closest alive nodes hold {id_text(number)}"
     cases = len(want)
     if len(extra) > size:
         claim += ", and few others do"
@@ -391,11 +391,11 @@ def _counterexample(
     name: str, key: int, got: list[int], want: list[int], error: P2PError | None
 ) -> tuple[str, dict[str, Any]]:
     missing = [node_id for node_id in want if node_id not in got]
-    message = f"{name}, asked for {_id_text(key)}, "
+    message = f"{name}, asked for {id_text(key)}, "
     if error is not None:
         message += f"failed: {error}"
     elif missing:
-        lost = ", ".join(_id_text(node_id) for node_id in missing)
+        lost = ", ".join(id_text(node_id) for node_id in missing)
         message += f"returned {len(got)} node{'s' * (len(got) != 1)} and not {lost}."
     elif sorted(got) == sorted(want):
         message += "returned the right nodes in a wrong order."
@@ -483,11 +483,11 @@ def _partition_error(ranges: list[tuple[int, int]], own: int, space: int) -> str
     for low, high in ranges:
         width = high - low
         if width <= 0 or width & (width - 1) or low % width:
-            return f"the range at {_id_text(low)} is no whole branch of the id tree"
+            return f"the range at {id_text(low)} is no whole branch of the id tree"
         parent = low & ~(2 * width - 1)
         if width < space and not parent <= own < parent + 2 * width:
             return (
-                f"the range at {_id_text(low)} was split off beside the node's own path"
+                f"the range at {id_text(low)} was split off beside the node's own path"
             )
     return ""
 
@@ -495,7 +495,7 @@ def _partition_error(ranges: list[tuple[int, int]], own: int, space: int) -> str
 def _bucket_error(bucket: dict[str, Any], own: int, k: int) -> str:
     contacts = list(bucket["contacts"])
     spares = list(bucket["replacements"])
-    name = f"the bucket at {_id_text(bucket['low'])}"
+    name = f"the bucket at {id_text(bucket['low'])}"
     if len(contacts) > k:
         return f"{name} holds {len(contacts)} contacts, more than k = {k}"
     if own in contacts or own in spares:
@@ -504,7 +504,7 @@ def _bucket_error(bucket: dict[str, Any], own: int, k: int) -> str:
         return f"{name} holds a contact twice"
     for contact_id in [*contacts, *spares]:
         if not bucket["low"] <= contact_id < bucket["high"]:
-            return f"{name} holds {_id_text(contact_id)}, which is not in its range"
+            return f"{name} holds {id_text(contact_id)}, which is not in its range"
     if spares and len(contacts) < k:
         return f"{name} keeps a spare contact although the bucket is not full"
     return ""

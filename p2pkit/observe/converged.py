@@ -86,7 +86,7 @@ def _known_by_distance(node: NodeSnapshot, alive: frozenset[int]) -> dict[int, i
 
 def disconnected_nodes(nodes: Sequence[NodeSnapshot]) -> dict[str, str]:
     """Return the nodes outside the largest weakly connected component."""
-    groups = sorted(_components(nodes), key=len, reverse=True)
+    groups = sorted(connected_groups(nodes), key=len, reverse=True)
     return {
         node.name: (
             f"{node.name} is connected to {len(group) - 1} other alive nodes "
@@ -111,7 +111,7 @@ def _member_gaps(nodes: Sequence[NodeSnapshot], k: int, _: int) -> dict[str, str
     return problems
 
 
-def _components(nodes: Sequence[NodeSnapshot]) -> list[list[NodeSnapshot]]:
+def connected_groups(nodes: Sequence[NodeSnapshot]) -> list[list[NodeSnapshot]]:
     """Split live nodes into weakly connected components."""
     by_address: dict[Address, int] = {node.address: i for i, node in enumerate(nodes)}
     linked: dict[int, list[int]] = {index: [] for index in range(len(nodes))}

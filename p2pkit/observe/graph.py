@@ -73,7 +73,7 @@ def overlay_graph(snapshot: Snapshot, *, foreign: bool = True) -> Overlay:
     return graph
 
 
-def _with_plain_attributes(graph: Overlay) -> Overlay:
+def with_plain_attributes(graph: Overlay) -> Overlay:
     for _, attributes in graph.nodes.data():
         # Their integers have 64 bits, and GEXF would take `id` for the node's name.
         attributes["hex_id"] = f"{attributes.pop('id'):x}"

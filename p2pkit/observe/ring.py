@@ -17,7 +17,7 @@ from math import log
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 
 from p2pkit.core import Address, Finished, Id, P2PError, short
-from p2pkit.core.addresses import _id_text
+from p2pkit.core.addresses import id_text
 from p2pkit.core.state import UNREADABLE, state_of
 from p2pkit.observe.refusals import (
     NO_LOOKUP,
@@ -219,7 +219,7 @@ def owners(cluster: Watched, keys: Iterable[int], start: int = 0) -> Verdict:
             }
     detail = ""
     if first:
-        detail = f"{first['node']}, asked for {_id_text(first['key'])}, was wrong."
+        detail = f"{first['node']}, asked for {id_text(first['key'])}, was wrong."
     return Verdict(claim, exact, asked, detail, first)
 
 
@@ -468,7 +468,7 @@ def key_gaps(nodes: Sequence[NodeSnapshot]) -> dict[str, str]:
         for key, version in place["items"].items():
             _, owner_name, owner = places[owner_of(ids, key)]
             if owner["items"].get(key, 0) < version and not owner["is_full"]:
-                gaps[name] = f"{name} has not handed {_id_text(key)} to {owner_name}"
+                gaps[name] = f"{name} has not handed {id_text(key)} to {owner_name}"
     return gaps
 
 
@@ -504,12 +504,10 @@ def _link_gaps(places: Sequence[RingPosition], k: int) -> dict[str, str]:
             wrong = next(
                 i for i, successor in enumerate(want) if got[i : i + 1] != [successor]
             )
-            text = (
-                f"{place.node} lacks {_id_text(want[wrong])} as successor {wrong + 1}"
-            )
+            text = f"{place.node} lacks {id_text(want[wrong])} as successor {wrong + 1}"
             gaps.setdefault(place.node, text)
         elif has_predecessors and len(places) > 1 and place.predecessor != before:
-            text = f"{place.node} lacks {_id_text(before or 0)} as predecessor"
+            text = f"{place.node} lacks {id_text(before or 0)} as predecessor"
             gaps.setdefault(place.node, text)
     return gaps
 

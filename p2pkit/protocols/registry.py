@@ -25,7 +25,7 @@ from p2pkit.core import Crashed, LocalProtocolError
 
 if TYPE_CHECKING:
     from p2pkit.core.description import Description, PanelTable
-    from p2pkit.core.guide import _Listing
+    from p2pkit.core.guide import Listing
 
 
 BUILT_IN = {
@@ -269,7 +269,7 @@ def find_description(kind: type[Any]) -> tuple[type[Any] | None, Description]:
     return None, Description()
 
 
-def listing_of(kind: type[Any]) -> _Listing | None:
+def listing_of(kind: type[Any]) -> Listing | None:
     """Return the listing that a class is, or whose description it has taken over."""
     return getattr(find_description(kind)[1].guide, "_listing", None)
 
@@ -323,7 +323,7 @@ def codec_declaration(kind: type[Any], field: Literal["wire", "layers"]) -> Any:
 
 def tables_of(node: Any) -> Iterator[PanelTable]:
     """Yield the tables that a protocol object declares, or its neighbors and state."""
-    from p2pkit.core.description import PanelTable, _Value
+    from p2pkit.core.description import PanelTable, PlainCell
     from p2pkit.core.state import shown_state
 
     if tables := find_description(type(node))[1].tables:
@@ -331,5 +331,5 @@ def tables_of(node: Any) -> Iterator[PanelTable]:
         return
     rows = ((edge.to, edge.kind) for edge in node.neighbors())
     yield PanelTable("Neighbors", ("node", "kind"), rows)
-    state = ((name, _Value(value)) for name, value in shown_state(node).items())
+    state = ((name, PlainCell(value)) for name, value in shown_state(node).items())
     yield PanelTable("State", ("attribute", "value"), state)

@@ -15,7 +15,7 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
 from p2pkit.cluster.control.operations import FollowedOperation
-from p2pkit.cluster.injection.schedule import _has_pending_steps
+from p2pkit.cluster.injection.schedule import has_pending_steps
 from p2pkit.cluster.options import require_seconds
 from p2pkit.cluster.packets.capture import empty_packets
 from p2pkit.core import CaptureError, validate
@@ -26,7 +26,7 @@ from p2pkit.scenes.cost_packets import Selection
 from p2pkit.scenes.joined_log import JoinedLog
 from p2pkit.scenes.membership import Membership, dead_nodes
 from p2pkit.scenes.story_builder import StoryBuilder
-from p2pkit.scenes.story_text import STORM, _paused_text, gap_notes, some_names
+from p2pkit.scenes.story_text import STORM, gap_notes, paused_text, some_names
 
 if TYPE_CHECKING:
     from p2pkit.cluster.cluster import Cluster
@@ -215,7 +215,7 @@ def _not_awaited(memberships: list[Membership], now_s: float) -> Iterator[str]:
         for node, count in members.held.items():
             held[node] += count
     if held:
-        yield f"{_paused_text(held)}; what follows a resume is not counted."
+        yield f"{paused_text(held)}; what follows a resume is not counted."
     in_time = (members for members in memberships if "late" not in members.gaps)
     timers = filter(None, (members.deferred for members in in_time))
     timer = min(timers, key=lambda due: due.at_s, default=None)
@@ -261,7 +261,7 @@ def _wait(
     taken = messages = 0
     has_explained = False
     while True:
-        may_resume = _has_pending_steps(run)
+        may_resume = has_pending_steps(run)
         dead = dead_nodes(run)
         first, *_ = states = operations.take_measured(taken)
         taken += len(first.entries)

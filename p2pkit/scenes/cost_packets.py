@@ -15,9 +15,9 @@ from p2pkit.core.errors import os_errors_as
 from p2pkit.observe.capture import pcapng, synthesis
 from p2pkit.observe.capture.balance import Balance
 from p2pkit.observe.capture.headers import SYN
-from p2pkit.observe.capture.ledger import _TAP_REMARK
-from p2pkit.observe.capture.packets import Packets, _checksum, write
-from p2pkit.observe.capture.streams import TcpPacket, _whole_segments
+from p2pkit.observe.capture.ledger import TAP_REMARK
+from p2pkit.observe.capture.packets import Packets, checksum_of, write
+from p2pkit.observe.capture.streams import TcpPacket, whole_segments
 from p2pkit.protocols.wording import counted
 from p2pkit.scenes.joined_log import LoggedMessage
 from p2pkit.scenes.story import HEADERS, OVERHEAD, PARTS, WASTE, Account
@@ -55,7 +55,7 @@ class Selection:
         for datagram in self._reading.headers.wholes:
             if datagram.last in chosen:
                 chosen.update(datagram.packets)  # its fragments
-        segments = [segment for segment, _ in _whole_segments(self._reading)]
+        segments = [segment for segment, _ in whole_segments(self._reading)]
         chosen.update(self._data_segments(segments))
         chosen |= set(_supporting_segments(segments, chosen))
         self._chosen = sorted(chosen)
@@ -192,7 +192,7 @@ class Selection:
         if shared := sum(ending[packet] for packet in self._chosen) - len(self._parts):
             yield f"Counted as overhead: {shared:,} other messages in its TCP segments."
         if self._lacks_acknowledgments():
-            yield f"Note that {_TAP_REMARK}."
+            yield f"Note that {TAP_REMARK}."
 
     def save(self, packets: Packets) -> None:
         """Write the file of `packets`, and its note without the nodes' counters."""
@@ -203,7 +203,7 @@ class Selection:
         packets.protocol = self._capture.protocol
         with os_errors_as(CaptureError, f"{packets.path} cannot be written"):
             packets.path.write_bytes(b"".join(self._blocks(note.interface)))
-            checksum = _checksum(packets.records)
+            checksum = checksum_of(packets.records)
             packets._is_running = False
             packets.note = replace(
                 note, balance=balance, before={}, after={}, checksum=checksum

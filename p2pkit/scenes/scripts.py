@@ -16,9 +16,9 @@ from p2pkit.core.description import (
     Fault,
     Script,
     SetLatencies,
+    Spoof,
     Stage,
     Status,
-    _Spoof,
 )
 from p2pkit.faults import Link, NetworkModel
 
@@ -136,7 +136,7 @@ class ScriptRunner:
                     budget = count, machines, 1, None, dict(settings)
                     for record in add_attackers(run, self._options, kind, *budget):
                         run.begin_join(record, self._stage.rng)
-                case _Spoof():
+                case Spoof():
                     forge(run, self._options, [request])
                 case Status(label, text):
                     run.frame_builder.set_status(label, text)

@@ -95,7 +95,7 @@ def sentence_of(story: Story, outcome: str = "", gaps: Collection[str] = ()) -> 
     clauses = [
         f"{subject} {_reach(story, until)}{until}",
         *_fates(story),
-        _paused_text(story.held),
+        paused_text(story.held),
         _ending(story),
     ]
     return with_caveat("; ".join(filter(None, clauses)) + ".", story, gaps)
@@ -111,7 +111,7 @@ def with_caveat(sentence: str, story: Story, gaps: Collection[str]) -> str:
     return " ".join(sentences)
 
 
-def _paused_text(held: Mapping[str, int]) -> str:
+def paused_text(held: Mapping[str, int]) -> str:
     """Return a clause on some paused nodes and the messages that wait at them."""
     if not held:
         return ""

@@ -21,6 +21,7 @@ from p2pkit.core.description import (
     Description,
     Drawing,
     Look,
+    Narration,
     Overview,
     PanelTable,
     Peer,
@@ -30,7 +31,6 @@ from p2pkit.core.description import (
     Stage,
     State,
     Trail,
-    _Narration,
     expect,
 )
 from p2pkit.core.state import id_bits_of, stated_facts
@@ -212,7 +212,7 @@ KADEMLIA = Description(
     tables=_kademlia_tables,
     guide=kademlia.GUIDE,
     useful=_has_value,
-    _narration=_Narration(requests=("FindNode", "FindValue", "Store")),
+    _narration=Narration(requests=("FindNode", "FindValue", "Store")),
     colors=("FindValue", "Store", "FindNode", "Answer"),
     contracts=(scripts.DHT_CONTRACT,),
     state=State(
@@ -301,7 +301,7 @@ CHORD = Description(
     tables=_chord_tables,
     guide=chord.GUIDE,
     useful=_has_value,
-    _narration=_Narration(requests=("FindSuccessor", "Fetch", "Store")),
+    _narration=Narration(requests=("FindSuccessor", "Fetch", "Store")),
     colors=("FindSuccessor", "Answer", "Store", "Fetch"),
     contracts=(scripts.DHT_CONTRACT,),
     state=_CHORD_STATE,

@@ -19,7 +19,7 @@ from p2pkit.scenes.cost import Cost
 from p2pkit.view.model.layout import natural_key
 from p2pkit.view.model.picture import PART_COLORS
 from p2pkit.view.plots import (
-    _BAR_STYLES,
+    BAR_STYLES,
     SENT_COLOR,
     axes_or_new,
     draw_rates,
@@ -112,7 +112,7 @@ def node_traffic(packets: Any, ax: Axes | None = None) -> Axes:
     """Draw what each node sent and received, in kB on the wire."""
     traffic = node_bytes(packets)
     ax = axes_or_new(ax)
-    for side, (offset, style) in enumerate(zip((-0.2, 0.2), _BAR_STYLES, strict=True)):
+    for side, (offset, style) in enumerate(zip((-0.2, 0.2), BAR_STYLES, strict=True)):
         heights = [
             sent_and_received[side] / 1000 for sent_and_received in traffic.values()
         ]

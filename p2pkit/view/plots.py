@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 SENT_COLOR = "#31688e"
 RECEIVED_COLOR = "#b8c9d6"
-_BAR_STYLES: tuple[dict[str, Any], ...] = (
+BAR_STYLES: tuple[dict[str, Any], ...] = (
     {"label": "sent", "color": SENT_COLOR},
     {"label": "received", "color": RECEIVED_COLOR, "edgecolor": "#333", "hatch": "//"},
 )
@@ -80,7 +80,7 @@ def bytes_by_message(counters: Counters, ax: Axes | None = None) -> Axes:
     names = sorted({*up, *down}, key=lambda name: (up[name], name))
     ax = axes_or_new(ax)
     rows = range(len(names))
-    for offset, sizes, style in zip((0.2, -0.2), (up, down), _BAR_STYLES, strict=True):
+    for offset, sizes, style in zip((0.2, -0.2), (up, down), BAR_STYLES, strict=True):
         widths = [sizes[name] / 1000 for name in names]
         ax.barh([row + offset for row in rows], widths, height=0.38, **style)
     ax.set_yticks(list(rows), list(map(escape_mathtext, names)))

@@ -13,9 +13,9 @@ from p2pkit.core.description import (
     Drawing,
     Look,
     Script,
+    Spoof,
     Stage,
     Trail,
-    _Spoof,
     expect,
 )
 from p2pkit.core.guide import Guide, Sent, Slide
@@ -128,7 +128,7 @@ class _ReflectionStory:
         start = len(self.sent)
         source = self.victim.address
         queries = [(server, self.query(server)) for server in servers]
-        yield [_Spoof(source, server.address, query) for server, query in queries]
+        yield [Spoof(source, server.address, query) for server, query in queries]
         requests = [self.as_sent(server, query) for server, query in queries]
         yield SETTLE_S
         arrived = [

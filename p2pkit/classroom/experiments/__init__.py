@@ -94,7 +94,7 @@ def _host(number: int, port: int) -> Address:
     return f"127.{1 + (number >> 16)}.{number >> 8 & 255}.{number & 255}", port
 
 
-def _crash_count(share: float, nodes: int) -> int:
+def crash_count(share: float, nodes: int) -> int:
     """Return how many nodes crash; one must survive to run the lookups."""
     count = round(share * nodes)
     if not 0 <= count < nodes:
@@ -308,7 +308,7 @@ def one_run(
         Kademlia, nodes, seed=seed, carrier="virtual", progress="none", **settings
     ) as cluster:
         cluster.advance(SETTLE_S)
-        for index in rng.sample(range(nodes), _crash_count(dead, nodes)):
+        for index in rng.sample(range(nodes), crash_count(dead, nodes)):
             cluster.kill(index)
         cluster.link(link or Link(latency=Constant(0.01), loss=loss))
         keys = [rng.getrandbits(ID_BITS) for _ in range(lookups)]

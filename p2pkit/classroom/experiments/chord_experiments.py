@@ -12,7 +12,7 @@ from collections.abc import Iterable
 from statistics import mean
 from typing import Any
 
-from p2pkit.classroom.experiments import SmallNetwork, _crash_count, require_no_crash
+from p2pkit.classroom.experiments import SmallNetwork, crash_count, require_no_crash
 from p2pkit.core import Contact, Finished, Operation, P2PError, Record
 from p2pkit.core.driver import seeded
 from p2pkit.observe.ring import hops
@@ -42,7 +42,7 @@ class ConvergedRing(SmallNetwork):
 
     def kill(self, share: float) -> None:
         """Crash a fraction of the nodes, 0 to 1, before any other node notices."""
-        for node in self.rng.sample(self.nodes, _crash_count(share, len(self.nodes))):
+        for node in self.rng.sample(self.nodes, crash_count(share, len(self.nodes))):
             node.kill()
         self.nodes = [node for node in self.nodes if node.state != "dead"]
         self._ids = []

@@ -12,7 +12,7 @@ from operator import sub
 from statistics import fmean, median
 from typing import Any
 
-from p2pkit.classroom.experiments import _crash_count, each
+from p2pkit.classroom.experiments import crash_count, each
 from p2pkit.cluster import Cluster
 from p2pkit.cluster.telemetry.reporter import sum_tallies
 from p2pkit.core import P2PError
@@ -92,7 +92,7 @@ def one_run(
         row["upkeep_bytes"] = upkeep_bytes / nodes / upkeep_s if upkeep_s else 0.0
         values = [f"value {number} of {seed}".encode() for number in range(lookups)]
         keys = [cluster[rng.randrange(nodes)].put(value) for value in values]
-        for index in rng.sample(range(nodes), _crash_count(dead, nodes)):
+        for index in rng.sample(range(nodes), crash_count(dead, nodes)):
             cluster.kill(index)
         row |= _look_up(cluster, rng, lookups)
         askers = [rng.choice(cluster.alive) for _ in keys]

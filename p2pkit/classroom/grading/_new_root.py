@@ -10,7 +10,7 @@ import struct
 from collections.abc import Sequence
 from pathlib import Path
 
-from p2pkit.cluster.processes.private import _CAPABILITY_VERSION_3, call_libc
+from p2pkit.cluster.processes.private import CAPABILITY_VERSION_3, call_libc
 
 BIND_TREE = 0x5000  # MS_BIND | MS_REC in <sys/mount.h>
 DETACH = 2  # MNT_DETACH
@@ -40,7 +40,7 @@ def enter(reads: Sequence[Path], empty: Sequence[Path], size_bytes: int) -> None
     call_libc("pivot_root", b".", b".")  # stacks the old root on top of the new one
     call_libc("umount2", b".", DETACH)
     os.chdir(place)
-    header = (ctypes.c_uint32 * 2)(_CAPABILITY_VERSION_3, 0)
+    header = (ctypes.c_uint32 * 2)(CAPABILITY_VERSION_3, 0)
     call_libc("capset", header, (ctypes.c_uint32 * 6)())
 
 

@@ -31,7 +31,7 @@ from p2pkit.classroom.sandbox.sandbox import SandboxUnavailable
 from p2pkit.cluster.backends.supervisor import raise_file_limit
 from p2pkit.core import LabError
 from p2pkit.core._debuggers import undebugged_children
-from p2pkit.harness.support.worker_processes import _safe_path
+from p2pkit.harness.support.worker_processes import safe_path
 
 SLOW_TO_LOAD = ("nbformat", "p2pkit.sim", "p2pkit.net")
 """Modules that grading imports lazily; preloaded once for all submissions."""
@@ -196,7 +196,7 @@ class Batch:
             taken = Counter(job.processor for job in self._running.values())
             processor = min(self._processors, key=lambda cpu: taken[cpu], default=None)
             process = self._context.Process(target=grade, args=(task, processor))
-            with undebugged_children(), _safe_path(), ExitStack() as stack:
+            with undebugged_children(), safe_path(), ExitStack() as stack:
                 resource_tracker.ensure_running()  # first, as it unblocks SIGINT
                 # Block SIGINT until the child has its handler, in the fork server too.
                 usual = signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGINT])

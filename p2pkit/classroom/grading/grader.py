@@ -28,8 +28,8 @@ from p2pkit.classroom.labs.lab import (
     GENERIC_TICKET,
     LABS_PACKAGE,
     Lab,
-    _origin_of,
     hidden_ticket_of,
+    origin_of,
     slugs,
     ticket_of,
 )
@@ -333,7 +333,7 @@ class Examiner:
             code = getattr(error.__cause__ or error, "errno", None)
             if code in (EMFILE, ENFILE, ENOMEM) or "can't start new thread" in text:
                 raise OSError(text) from error  # the machine must not cost points
-            file, line = _origin_of(error)
+            file, line = origin_of(error)
             place = f"{Path(file).name}, line {line}"
             self.sandbox.add_notice(f"check {check.id} itself failed: {text} ({place})")
             return Verdict(seed=case.seed, stopped=NOT_UNDERSTOOD)

@@ -17,7 +17,7 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
-from p2pkit.classroom.lab_files.release import _classify_lines, export, marked, names_in
+from p2pkit.classroom.lab_files.release import classify_lines, export, marked, names_in
 from p2pkit.classroom.lab_files.tables import text_of
 from p2pkit.classroom.labs.check import Case, Check, earned
 from p2pkit.classroom.labs.lab import Lab, as_lab_error
@@ -69,7 +69,7 @@ def mutants_of(source: Any) -> Iterator[Mutant]:
         if not mark.solution or cell.cell_type != "code" or _has_answer(cell.source):
             continue
         tree = ast.parse(cell.source)
-        regions = _classify_lines(cell.source, "SOLUTION")
+        regions = classify_lines(cell.source, "SOLUTION")
         lines = {
             number
             for number, (_, region) in enumerate(regions, 1)

@@ -230,7 +230,7 @@ def _release(cell: Any, student: str, ticket: str) -> None:
     source = without_hidden(without_solutions(text)).strip("\n")
     is_code = cell.cell_type == "code"
     if GIVEN_TAG in cell.metadata.get("tags", ()) and not mark.grade:
-        lines = _classify_lines(without_hidden(text), SOLUTION)
+        lines = classify_lines(without_hidden(text), SOLUTION)
         source = "\n".join(
             line for line, region in lines if region in ("inside", "outside")
         )
@@ -313,7 +313,7 @@ def without_solutions(source: str) -> str:
     # YOUR CODE HERE
     """
     lines: list[str] = []
-    for line, region in _classify_lines(source, SOLUTION):
+    for line, region in classify_lines(source, SOLUTION):
         if region == "begins":
             indent = line[: len(line) - len(line.lstrip())]
             stub = STUB if indent else STUB[:1]
@@ -388,11 +388,11 @@ def _is_call_of(call: ast.Call, verb: str) -> bool:
 def _text(source: str, where: str, what: str) -> str:
     """Return the lines that are inside, or outside, the regions of one kind."""
     return "\n".join(
-        line for line, region in _classify_lines(source, what) if region == where
+        line for line, region in classify_lines(source, what) if region == where
     )
 
 
-def _classify_lines(source: str, what: str) -> Iterator[tuple[str, str]]:
+def classify_lines(source: str, what: str) -> Iterator[tuple[str, str]]:
     """Yield each line, and whether it is outside, inside, begins or ends a region."""
     inside = False
     for line in source.split("\n"):

@@ -267,7 +267,7 @@ def find(slug: str) -> Lab:
     return lab
 
 
-def _origin_of(error: BaseException) -> tuple[str, int]:
+def origin_of(error: BaseException) -> tuple[str, int]:
     """Return the last file and line of a lab that led to an error, or else of any."""
     frames = list(traceback.walk_tb(error.__traceback__))
     in_lab = re.compile(rf"{LABS_PACKAGE}\.lab\d").match
@@ -284,7 +284,7 @@ def as_lab_error(what: str) -> Iterator[None]:
     except LabError:
         raise
     except Exception as error:
-        file, line = _origin_of(error)
+        file, line = origin_of(error)
         text = str(error)
         if isinstance(error, SyntaxError) and error.filename:
             file = error.filename

@@ -131,7 +131,7 @@ class CallBatch:
             self._all_done.set_result(None)
 
 
-class _MeasuredBatch(CallBatch):
+class MeasuredBatch(CallBatch):
     """Starts all calls in the caller's thread: slower, but they can be followed."""
 
     def _make_calls(

@@ -22,7 +22,7 @@ from sys import maxsize
 from typing import Any
 
 from p2pkit.cluster.control.hosts import Hosts
-from p2pkit.cluster.telemetry.causes import SKIPPED, Due, LogEntry, LogPart, _Streams
+from p2pkit.cluster.telemetry.causes import SKIPPED, Due, LogEntry, LogPart, OpenStreams
 from p2pkit.core import Address, CaptureError, Event
 from p2pkit.core.driver import VIA_TIMER
 from p2pkit.core.libraries import ipython_shell
@@ -78,7 +78,7 @@ class FollowedOperation:
     is_open: bool = True  # it still gets entries
     entries: list[LogEntry] = field(default_factory=list)  # not taken yet
     due: dict[str, list[Due]] = field(default_factory=dict)  # after those, by host
-    streams: dict[str, _Streams] = field(default_factory=dict)  # open then, by host
+    streams: dict[str, OpenStreams] = field(default_factory=dict)  # open then, by host
     logged_until_s: float = -inf  # all hosts have reported up to this time
     time_limit_s: float = TIME_LIMIT_S
     # How many of its messages `measure_cost` has captured, and their `Account`

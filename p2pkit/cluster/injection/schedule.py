@@ -153,7 +153,7 @@ _SCHEDULES: WeakSet[ScheduleRunner] = WeakSet()
 _SCHEDULES_LOCK = Lock()
 
 
-def _has_pending_steps(run: ClusterRun) -> bool:
+def has_pending_steps(run: ClusterRun) -> bool:
     """Return whether a step, or the end of a fault, is yet to come on sockets."""
     with _SCHEDULES_LOCK:
         schedules = [schedule for schedule in _SCHEDULES if schedule._run is run]

@@ -44,7 +44,7 @@ CLONE_NEWNET = 0x40000000
 # <linux/prctl.h>
 _PR_CAP_AMBIENT = 47
 _PR_CAP_AMBIENT_RAISE = 2
-_CAPABILITY_VERSION_3 = 0x20080522  # <linux/capability.h>
+CAPABILITY_VERSION_3 = 0x20080522  # <linux/capability.h>
 _SETTINGS = Path("/proc/sys")
 _APPARMOR_SETTING = "kernel/apparmor_restrict_unprivileged_userns"
 
@@ -127,7 +127,7 @@ def _raise_ambient_capabilities() -> None:
     We have all of them, but a non-root process loses on exec those that are not
     *ambient*, and only inheritable capabilities can be made ambient.
     """
-    header = (ctypes.c_uint32 * 2)(_CAPABILITY_VERSION_3, 0)
+    header = (ctypes.c_uint32 * 2)(CAPABILITY_VERSION_3, 0)
     sets = (ctypes.c_uint32 * 6)()  # twice: effective, permitted, inheritable
     call_libc("capget", header, sets)
     sets[2], sets[5] = sets[1], sets[4]

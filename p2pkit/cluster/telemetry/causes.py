@@ -99,7 +99,7 @@ class Due(NamedTuple):
     work: Work
 
 
-_Streams = dict[str, dict[Address, Address]]
+OpenStreams = dict[str, dict[Address, Address]]
 """The open streams by node, then by peer: the address from which each was opened."""
 
 
@@ -110,7 +110,7 @@ class LogPart(NamedTuple):
     host: str  # the name of its first node
     entries: list[LogEntry]
     due: list[Due]
-    streams: _Streams
+    streams: OpenStreams
 
 
 class CauseLog:
@@ -145,7 +145,7 @@ class CauseLog:
         self._quota: int | None = None
         self._is_stopped = False
         self._due_at_end: list[Due] = []
-        self._streams_at_end: _Streams = {}
+        self._streams_at_end: OpenStreams = {}
         self._sending: tuple[LogEntry, bytes] | None = None  # until any other entry
         self._hearing = b""
         self._useful_of: Callable[[Any], Any] = cache(
@@ -310,7 +310,7 @@ class CauseLog:
         self._streams_at_end = self._streams()
         self.stop()
 
-    def _streams(self) -> _Streams:
+    def _streams(self) -> OpenStreams:
         return {
             name: {peer: stream._client for peer, stream in streams.items()}
             for name, node in self._nodes.items()

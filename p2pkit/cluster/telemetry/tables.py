@@ -5,7 +5,7 @@ from itertools import islice
 from typing import Any
 
 from p2pkit.core import Address, Contact, Id, format_address, short
-from p2pkit.core.description import PanelTable, Peer, _Value
+from p2pkit.core.description import PanelTable, Peer, PlainCell
 from p2pkit.core.value_text import value_text
 from p2pkit.faults.nat import Internet
 from p2pkit.protocols.registry import tables_of
@@ -71,7 +71,7 @@ def _cell_text(cell: Any, names: Mapping[Any, str], nodes: list[str]) -> str:
                 nodes.append(names[key])
                 return names[key]
             return short(key) if isinstance(key, int) else format_address(key)
-        case _Value(value):
+        case PlainCell(value):
             return value_text(value, names.get, MAX_TEXT)
         case list() | tuple():
             return ", ".join(_cell_text(part, names, nodes) for part in cell)

@@ -49,7 +49,7 @@ def map_parallel(
     context = get_context("spawn")  # the caller may have threads
     reader, writer = context.Pipe(duplex=False)
     others = max(1, min(most or processor_count(), len(cases)) - here_too)
-    with undebugged_children(), _safe_path():  # this starts the resource tracker
+    with undebugged_children(), safe_path():  # this starts the resource tracker
         pool = ProcessPoolExecutor(others, context, _init_worker, (reader,))
     worker_ends = _worker_ends(pool)
     left = deque(enumerate(cases))
@@ -101,7 +101,7 @@ def processor_count() -> int:
 
 
 @contextmanager
-def _safe_path() -> Iterator[None]:
+def safe_path() -> Iterator[None]:
     """Keep new interpreters from importing the current folder's ``queue.py``, say."""
     os.environ.setdefault("PYTHONSAFEPATH", __name__)  # the value marks it as ours
     try:
@@ -122,7 +122,7 @@ def _submit(
 
     The worker must not import the main script, which would run again, nor get Ctrl-C.
     """
-    with undebugged_children(), _safe_path(), ExitStack() as undo:
+    with undebugged_children(), safe_path(), ExitStack() as undo:
         if sys.platform != "win32":
             mask = signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGINT])
             undo.callback(signal.pthread_sigmask, signal.SIG_SETMASK, mask)

@@ -151,7 +151,7 @@ HEADERS = "headers"
 CONTROL = "control"
 OTHERS = "others"
 
-_TAP_REMARK = "the nodes' taps lack TCP's acknowledgments; the kernel sends more"
+TAP_REMARK = "the nodes' taps lack TCP's acknowledgments; the kernel sends more"
 
 RECEIVER_DROPS = ("receive buffer full", "receive error")
 """Drop reasons at the receiver: these datagrams did appear on the wire."""
@@ -307,7 +307,7 @@ class _LedgerBuilder:
         ):
             line = _masked_line(HEADERS, what, mask, layer)
             if what == "TCP" and self.note is not None and self.note.source == "tap":
-                line = msgspec.structs.replace(line, why=_TAP_REMARK)
+                line = msgspec.structs.replace(line, why=TAP_REMARK)
             lines.append(line)
         return lines
 

@@ -520,7 +520,7 @@ class Note(msgspec.Struct, frozen=True, kw_only=True):
         return self.departed | {where: name for name, where in self.names.items()}
 
 
-def _checksum(records: Records) -> int:
+def checksum_of(records: Records) -> int:
     """Sum the packets' lengths and microseconds, which survive a change of format."""
     return int((records.wire + records.at_ns // 1000).sum()) % 2**32
 
@@ -532,7 +532,7 @@ def _difference(note: Note, records: Records) -> str:
             f"it describes {note.balance.kept:,} packets and the file has "
             f"{len(records):,}"
         )
-    if note.checksum not in (None, _checksum(records)):
+    if note.checksum not in (None, checksum_of(records)):
         return "it describes packets with other times or lengths"
     return ""
 
@@ -588,7 +588,7 @@ def save_and_report(packets: Packets, note: Note, is_quiet: bool = False) -> Non
     packets._is_running = False
     packets._records = None
     try:
-        note = msgspec.structs.replace(note, checksum=_checksum(packets.records))
+        note = msgspec.structs.replace(note, checksum=checksum_of(packets.records))
     except CaptureError as error:
         summary += f"; {error}"
     packets.note = note

@@ -133,7 +133,7 @@ def read_streams(reading: Reading) -> list[Connection]:
     """Return the connections of a capture, in the order in which they begin."""
     connections: list[Connection] = []
     open_connections: dict[tuple[int, int], Connection] = {}
-    segments = heapq.merge(_whole_segments(reading), _defrag_segments(reading))
+    segments = heapq.merge(whole_segments(reading), _defrag_segments(reading))
     for packet, data in segments:
         ends = packet.source, packet.destination
         key = ends if ends[0] < ends[1] else ends[::-1]
@@ -147,7 +147,7 @@ def read_streams(reading: Reading) -> list[Connection]:
     return connections
 
 
-def _whole_segments(reading: Reading) -> Iterator[tuple[TcpPacket, bytes]]:
+def whole_segments(reading: Reading) -> Iterator[tuple[TcpPacket, bytes]]:
     """Yield the unfragmented segments, each with its captured payload."""
     headers = reading.headers
     ends = reading.endpoints

@@ -15,13 +15,13 @@ from p2pkit.core.description import (
     Description,
     Drawing,
     Look,
+    Narration,
     Overview,
     PanelTable,
     Range,
     Scene,
     Script,
     Stage,
-    _Narration,
 )
 from p2pkit.protocols.chord import messages
 from p2pkit.protocols.chord.member import Chord, SavedState
@@ -160,7 +160,7 @@ def _is_useful(message: Any) -> bool:
     return has_value or isinstance(message, messages.Store)
 
 
-_NARRATION = _Narration(
+_NARRATION = Narration(
     _narrate, requests=("FindSuccessor", "Relay", "GetLinks", "Fetch", "Store")
 )
 

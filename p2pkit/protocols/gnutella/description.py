@@ -10,12 +10,12 @@ from p2pkit.core.description import (
     Actor,
     Description,
     Inherent,
+    Narration,
     PanelTable,
     Peer,
     Scene,
     Script,
     Stage,
-    _Narration,
     expect,
 )
 from p2pkit.protocols.gnutella import Dynamic, Flood, Rule, drawing, rules
@@ -173,7 +173,7 @@ def _is_useful(message: Any) -> bool:
     return is_file or isinstance(message, QueryHit)
 
 
-_NARRATION = _Narration(_narrate)
+_NARRATION = Narration(_narrate)
 
 
 _GNUTELLA = Description(

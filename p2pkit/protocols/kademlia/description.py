@@ -11,13 +11,13 @@ from p2pkit.core.description import (
     Drawing,
     Inherent,
     Look,
+    Narration,
     PanelTable,
     Peer,
     Range,
     Scene,
     Script,
     Stage,
-    _Narration,
 )
 from p2pkit.core.libraries import bdecode
 from p2pkit.protocols.kademlia import messages
@@ -150,7 +150,7 @@ def _is_useful(message: Any) -> bool:
     return isinstance(message, messages.Put | messages.AnnouncePeer)
 
 
-_NARRATION = _Narration(
+_NARRATION = Narration(
     _narrate,
     requests=("FindNode", "Get", "Put", "GetPeers", "AnnouncePeer"),
 )

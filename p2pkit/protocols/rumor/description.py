@@ -12,10 +12,10 @@ from p2pkit.core.description import (
     Drawing,
     Inherent,
     Look,
+    Narration,
     PanelTable,
     Scene,
     Script,
-    _Narration,
 )
 from p2pkit.protocols.rumor.messages import Tell, rumor_id
 from p2pkit.protocols.rumor.mongering import Ask, Feedback, Rumor
@@ -53,7 +53,7 @@ def _narrate(
     return ""
 
 
-_NARRATION = _Narration(_narrate)
+_NARRATION = Narration(_narrate)
 
 
 _CONTRACT = replace(

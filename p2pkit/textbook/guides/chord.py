@@ -6,7 +6,7 @@ from typing import Any, NamedTuple
 
 from p2pkit.core import Id, PeerUnreachable, RequestTimeout
 from p2pkit.core.description import Key, Look, Script, Stage, Trail, expect
-from p2pkit.core.guide import Guide, Question, Sent, Slide, _Listing
+from p2pkit.core.guide import Guide, Listing, Question, Sent, Slide
 from p2pkit.textbook.chord import (
     ID_BITS,
     Chord,
@@ -400,7 +400,7 @@ GUIDE = Guide(
         "converged": "inherited",
     },
     action=look_up,
-    _listing=_Listing(
+    _listing=Listing(
         Chord,
         scenarios.CHORD,
         sentences.chord,

@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 
 from p2pkit.core import Contact, Id, P2PError, RequestTimeout
 from p2pkit.core.description import Key, Look, Range, Script, Stage, Trail, expect
-from p2pkit.core.guide import Guide, Question, Sent, Slide, _Listing
+from p2pkit.core.guide import Guide, Listing, Question, Sent, Slide
 from p2pkit.textbook.guides import scenarios, sentences
 from p2pkit.textbook.guides.roles import all_nodes, choose_actor, note_action
 from p2pkit.textbook.guides.sentences import is_a
@@ -363,7 +363,7 @@ GUIDE = Guide(
     nodes=14,
     options={"k": 2, "alpha": 1, "port": PORT, "converged": "inherited"},
     action=look_up,
-    _listing=_Listing(
+    _listing=Listing(
         Kademlia,
         scenarios.KADEMLIA,
         sentences.kademlia,

@@ -5,7 +5,7 @@ from math import cos, sin, tau
 from typing import NamedTuple
 
 from p2pkit.core.description import Look, Script, Stage, Trail, expect
-from p2pkit.core.guide import Guide, Sent, Slide, _Listing
+from p2pkit.core.guide import Guide, Listing, Sent, Slide
 from p2pkit.textbook.guides import scenarios, sentences
 from p2pkit.textbook.guides.roles import all_nodes, choose_actor, note_action
 from p2pkit.textbook.guides.sentences import is_a
@@ -219,7 +219,7 @@ GUIDE = Guide(
     },
     options={"k": 2, "round_s": 1},
     action=start_a_rumor,
-    _listing=_Listing(
+    _listing=Listing(
         Rumor,
         scenarios.RUMOR,
         sentences.rumor,

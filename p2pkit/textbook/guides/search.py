@@ -7,7 +7,7 @@ from typing import Any
 
 from p2pkit.core import Heard
 from p2pkit.core.description import Look, Script, Stage, Trail, expect
-from p2pkit.core.guide import Guide, Question, Sent, Slide, _Listing
+from p2pkit.core.guide import Guide, Listing, Question, Sent, Slide
 from p2pkit.textbook import flooding, random_walk
 from p2pkit.textbook.guides import scenarios, sentences
 from p2pkit.textbook.guides.roles import all_nodes, choose_actor, note_action
@@ -260,7 +260,7 @@ FLOODING = Guide(
     options={"topology": LINKS},
     edges=("link",),
     action=search,
-    _listing=_Listing(
+    _listing=Listing(
         flooding.Flooding,
         scenarios.FLOODING,
         sentences.flooding,
@@ -432,7 +432,7 @@ RANDOM_WALK = Guide(
     options={"topology": LINKS},
     edges=("link",),
     action=walk,
-    _listing=_Listing(
+    _listing=Listing(
         random_walk.RandomWalk,
         scenarios.RANDOM_WALK,
         sentences.random_walk,
