@@ -356,7 +356,7 @@ class Chooser:
             yield "the student is in several teams, and the latest attempt counts"
         exported = self._export_date(counts)
         if exported and any(map(self._export_date, rivals)):
-            yield "exports of one date have different submissions; the latest counts"
+            yield "exports with the same date differ; the latest submission counts"
         if counts.label.people and exported < self._exported[counts.lab]:
             yield "it counts although Gradescope's newest export does not have it"
         yield from _assumed_file(counts)

@@ -179,9 +179,9 @@ class _LabReport:
             when = Interval(download.time_s, download.time_s).text(self.folder.settings)
             yield (
                 f"{self.slug}: {download.name} counts as downloaded {when}, but the "
-                "files in it have other dates; if you downloaded it earlier, a file "
-                "may have the time of a later upload, so grade it with --downloaded "
-                "TIME"
+                "files in it have different dates, so a file may be given the time "
+                "of a later upload; if you downloaded it earlier, grade it with "
+                "--downloaded TIME"
             )
 
     def _absences(self) -> _Lists:
@@ -424,9 +424,9 @@ def _unconfirmed_groups(folder: GradesFolder) -> Iterator[str]:
     is_borrowed = any(map(register.borrows_worksheet, by_roster))
     if is_borrowed or (by_roster and len({slug for _, slug in folder.histories}) > 1):
         yield (
-            f"{', '.join(by_roster)}: the teams are the roster's groups as first "
-            "read, which may be another lab's; to confirm or change them, set each "
-            "lab's gradebook to a table with its groups"
+            f"{', '.join(by_roster)}: the teams are the roster's groups from when "
+            "it was first read, and may belong to another lab; to confirm or change "
+            "them, set each lab's gradebook to a table with its groups"
         )
     tables = [settings.roster, *(lab.gradebook for lab in settings.labs.values())]
     paths = [path.resolve() for path in tables if path]

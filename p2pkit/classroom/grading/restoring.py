@@ -109,7 +109,7 @@ def restored(submitted: Any, released: Any, slug: str) -> Restored:
     elif their_cut and (missing or not our_cut):
         notes.append(LOST_CUT)
     else:
-        notes.append(f"{OTHER_POINTS}; the lab's count")
+        notes.append(f"{OTHER_POINTS}; the lab's current ones apply")
     order = [list(originals).index(place.name) for place in places if place.name]
     if order != sorted(order):
         notes.append("the lab's cells were reordered; they ran in the new order")

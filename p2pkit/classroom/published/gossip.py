@@ -129,9 +129,9 @@ def settings_of(variant: str) -> dict[str, Any]:
     unknown = [word for word in words if word not in KEYWORD_SETTINGS]
     if unknown:
         reason = (
-            f"{unknown[0]!r} is no word for a variant. Join words with hyphens, as in "
-            f"push-feedback-counter: there are {', '.join(KEYWORD_SETTINGS)}. Or name "
-            f"one of {', '.join(OTHER_VARIANTS)}"
+            f"unknown variant keyword {unknown[0]!r}: join keywords with hyphens, as "
+            f"in push-feedback-counter (choose from {', '.join(KEYWORD_SETTINGS)}), "
+            f"or name one of {', '.join(OTHER_VARIANTS)}"
         )
         raise LabError(reason)
     return {

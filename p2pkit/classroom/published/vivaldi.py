@@ -166,7 +166,10 @@ def rows(
     names = select_variants(variant, VARIANTS, None)
     numbers = (nodes, cycles, far_s, dimensions, runs)
     if any(number is not None and number <= 0 for number in numbers) or nodes == 1:
-        reason = "errors need 2 nodes, and numbers above 0 of everything else"
+        reason = (
+            "nodes must be at least 2, and cycles, far_s, dimensions and runs must "
+            f"be above 0; got {nodes=}, {cycles=}, {far_s=}, {dimensions=}, {runs=}"
+        )
         raise LabError(reason)
     asked = {"nodes": nodes, "far_s": far_s, "near_s": near_s, "dimensions": dimensions}
     changes = {name: value for name, value in asked.items() if value is not None}

@@ -77,7 +77,7 @@ def test_rejects_unknown_experiment_or_variant(p2pkit):
 
     assert (done.returncode, other.returncode) == (1, 1)
     assert "gossip" in done.stderr
-    assert "no word for a variant" in other.stderr
+    assert "unknown variant keyword" in other.stderr
 
 
 @pytest.mark.slow

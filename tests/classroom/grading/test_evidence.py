@@ -177,7 +177,7 @@ def test_ignored_attempts_are_explained(term: Term) -> None:
 
 @pytest.mark.parametrize(
     ("day", "text"),
-    [(1, "exports of one date"), (2, "ben.{}: it counts although")],
+    [(1, "exports with the same date"), (2, "ben.{}: it counts although")],
 )
 def test_exports_that_differ_are_reported(term: Term, day: int, text: str) -> None:
     shared = 20, "cy", "02 10:00:00"

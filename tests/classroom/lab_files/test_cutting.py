@@ -127,5 +127,6 @@ def test_the_grader_takes_the_points_from_the_source_alone(tmp_path, copy):
     result = grader.grade(work, notebook_text(notebook).encode())
 
     assert (result.earned, result.points) == (20, 20)
-    notes = [] if copy == "as released" else [f"{OTHER_POINTS}; the lab's count"]
+    note = f"{OTHER_POINTS}; the lab's current ones apply"
+    notes = [] if copy == "as released" else [note]
     assert list(result.notes) == notes

@@ -70,7 +70,7 @@ def test_variant_name_is_parsed_into_settings():
 
 @pytest.mark.parametrize("variant", ["pull-shout", "", "endgames"])
 def test_rejects_an_unknown_word_in_a_benchmark_variant_name(variant):
-    with pytest.raises(LabError, match="is no word for a variant"):
+    with pytest.raises(LabError, match="unknown variant keyword"):
         list(gossip.rows(variant))
 
 

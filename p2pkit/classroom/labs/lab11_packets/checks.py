@@ -94,7 +94,7 @@ def accounts(subject: Subject, case: Case) -> Verdict:
     ledger = subject.call("ledger", frames)
     hint = "which sum differs, and for which frame?"
     if isinstance(ledger, dict) and ledger.get("ethernet") != wanted["ethernet"]:
-        hint = "is a short frame all IP packet?"
+        hint = "does the IP packet fill a short frame, or is there padding?"
     sums = ask("all sums", ledger == wanted, str(wanted), ledger, hint)
     if not sums.holds:
         return _all_of(case, sums)

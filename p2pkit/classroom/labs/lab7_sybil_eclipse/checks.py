@@ -119,10 +119,10 @@ def grinds_ids(subject: Subject, case: Case) -> Verdict:
     nearer = sum(gap < farthest for gap in gaps.values())
     findings = (
         ask(
-            f"it keeps {slots} different key pairs of those that it has made",
+            f"it keeps {slots} distinct key pairs out of those it generated",
             len(set(valid)) == len(names) == slots,
             f"{slots} numbers below {TRIES:,}",
-            f"{len(names)} numbers, {len(set(valid))} of them different and made",
+            f"{len(names)} numbers, {len(set(valid))} of them distinct and in range",
             "numbers 0 to tries - 1: make_id(number) is the id of each",
         ),
         ask(
