@@ -446,8 +446,8 @@ class TapSource(Source):
         problems = [trouble, *(report.trouble for report in self._reports)]
         if len(files) > len(self._reports):
             problems.append(
-                f"{len(files) - len(self._reports)} host processes ended or stood "
-                f"still, and their notes of the last {FLUSH_S:g} s are not here"
+                f"{len(files) - len(self._reports)} host processes exited or stopped "
+                f"responding, so their packets of the last {FLUSH_S:g} s are missing"
             )
         packet_count = census.packets + unsaved
         trouble = next(filter(None, problems), "")

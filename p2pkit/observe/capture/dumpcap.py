@@ -102,7 +102,7 @@ class DumpcapRecording:
         is_whole = self._send_marker()
         counts = _COUNTS.search(self._interrupt())
         dropped = int(counts[2]) if counts else 0
-        trouble = "" if counts else "dumpcap did not say what it lost"
+        trouble = "" if counts else "dumpcap did not report its dropped packets"
         if not is_whole:
             trouble = self._why_incomplete()
         census, error = append_packets(self._path, self._packets(), names)
@@ -141,7 +141,8 @@ class DumpcapRecording:
             if not more:
                 text = output.decode(errors="replace")
                 match = re.search(r"(?m)^dumpcap: (.*)", text)
-                reason = f"dumpcap refused: {match[1] if match else 'it did not begin'}"
+                cause = match[1] if match else "it exited or timed out"
+                reason = f"cannot start dumpcap: {cause}"
                 raise CaptureError(reason)
             output += more
 

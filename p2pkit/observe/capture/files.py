@@ -195,8 +195,8 @@ def _record_offsets(data: Bytes, order: str, name: str) -> tuple[Ints, str]:
         (length,) = length_at(view, offset + 8)
         if length > MAX_PACKET_BYTES:
             return ints(offsets), (
-                f"{name} is damaged at byte {offset:,}: a packet of {length:,} bytes "
-                f"cannot be; the {len(offsets):,} packets before it are kept"
+                f"{name} is damaged at byte {offset:,}: invalid packet length of "
+                f"{length:,} bytes; the {len(offsets):,} packets before it are kept"
             )
         if offset + RECORD_BYTES + length > size:
             break
@@ -254,8 +254,8 @@ def read_pcapng(data: Bytes, name: str) -> Records:
     bad = (part.interface < 0) | (part.stored < 0) | (part.stored > MAX_PACKET_BYTES)
     if bad.any() and not walk.damage:
         walk.damage = (
-            f"{name} has {int(bad.sum()):,} packets that claim an interface or a "
-            "length that cannot be; they are left out"
+            f"{name} has {int(bad.sum()):,} packets with an invalid interface or "
+            "length; they are skipped"
         )
     if bad.any():
         part = PacketColumns(*(column[~bad] for column in part))
@@ -383,15 +383,15 @@ class BlockParser:
 
     def _stop_at_block(self, offset: int, length: int) -> int:
         if length % 4 or not FRAME_BYTES <= length <= MAX_BLOCK_BYTES:
-            self._stop(offset, f"a block of {length:,} bytes cannot be")
+            self._stop(offset, f"invalid block length of {length:,} bytes")
         else:
             self._stop(offset, "it ends in the middle of a block")
         return len(self.data)
 
     def _stop(self, offset: int, why: str) -> None:
         self.damage = (
-            f"{self.name} is damaged at byte {offset:,}: {why}; what stands before it "
-            "is kept"
+            f"{self.name} is damaged at byte {offset:,}: {why}; the packets before it "
+            "are kept"
         )
 
     def parts(self) -> list[PacketColumns]:

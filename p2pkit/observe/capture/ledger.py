@@ -226,7 +226,7 @@ class _LedgerBuilder:
 
     def message_lines(self) -> list[Line]:
         """Return one ledger line per message type, most payload bytes first."""
-        why = "" if self.is_counted else "as packets show it, for nobody counted"
+        why = "" if self.is_counted else "from the packets; no node counters"
         tallies = [(kind, sent) for kind, (sent, _) in self.by_type.items()]
         tallies.sort(key=lambda pair: -pair[1].payload_bytes)
         return [

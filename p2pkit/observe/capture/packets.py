@@ -609,8 +609,8 @@ def require_free_path(path: Path, *, overwrite: bool) -> None:
     note = metadata_path(path)
     if path == note:
         reason = (
-            f"{path} is where the capture's note would stand, over the packets: give "
-            "a name that ends in .pcapng"
+            f"cannot save the capture as {path}: its metadata file would overwrite "
+            "it; use a name that ends in .pcapng"
         )
         raise CaptureError(reason)
     existing = [file for file in (path, note) if os.path.lexists(file)]

@@ -118,7 +118,7 @@ def test_capture_reconciliation_counts_killed_processes_and_lists_paused_ones(so
     assert found.unasked == ["n02"]
     assert "not asked: n02" in str(found)
     assert found.closes
-    assert ("2 host processes ended or stood still" in str(found)) == (source == "tap")
+    assert ("2 host processes exited or stopped" in str(found)) == (source == "tap")
 
 
 @pytest.mark.slow

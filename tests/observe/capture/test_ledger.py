@@ -206,7 +206,7 @@ def test_ledger_falls_back_to_packets_without_counters(
 ) -> None:
     found = ledger_of(tmp_path, [files.udp(PING, A, B)], None)
 
-    assert found.lines[0].why == "as packets show it, for nobody counted"
+    assert found.lines[0].why == "from the packets; no node counters"
     assert found.said_bytes == len(PING)
     assert found.residue_bytes == 0
 

@@ -1,6 +1,7 @@
 """Reading captures of any byte order or time resolution, including damaged ones."""
 
 import gzip
+import re
 import struct
 from pathlib import Path
 
@@ -157,7 +158,7 @@ def test_reading_stops_at_an_invalid_length(tmp_path: Path) -> None:
         records = read_from_bytes(tmp_path, data)
 
         assert packets(records) == FRAMES[:1]
-        assert "cannot be" in records.damage
+        assert re.search("invalid (packet|block) length", records.damage)
 
 
 def test_packet_longer_than_its_block_is_skipped_and_reported(tmp_path: Path) -> None:
@@ -169,7 +170,7 @@ def test_packet_longer_than_its_block_is_skipped_and_reported(tmp_path: Path) ->
     records = read_from_bytes(tmp_path, data)
 
     assert packets(records) == [FRAMES[1]]
-    assert "2 packets that claim an interface or a length" in records.damage
+    assert "2 packets with an invalid interface or length" in records.damage
 
 
 @pytest.mark.parametrize(

@@ -131,7 +131,7 @@ class Dictionary(KeyedPacket):
         """
         decoded = bdecode(data)
         if not isinstance(decoded, dict):
-            reason = "a bencoded value that is no dictionary is no KRPC message"
+            reason = f"expected a KRPC dictionary, got {type(decoded).__name__}"
             raise ValueError(reason)  # noqa: TRY004  # a peer's error, not a caller's
         return {key.decode("latin-1"): value for key, value in decoded.items()}, b""
 

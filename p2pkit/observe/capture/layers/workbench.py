@@ -301,8 +301,8 @@ def _expand(packets: Packet | Iterable[Packet]) -> list[Packet]:
     )
     if len(expanded) > MAX_CRAFTED:
         reason = (
-            f"these are more than {MAX_CRAFTED:,} packets, which is what one call "
-            "sends: send fewer at a time"
+            f"cannot send more than {MAX_CRAFTED:,} packets in one call: split them "
+            "over several calls"
         )
         raise LocalProtocolError(reason)
     return expanded
