@@ -40,7 +40,7 @@ class Trace:
     >>> for second in range(3):
     ...     trace.append(Record(second, "n00", Joined(neighbors=second)))
     >>> trace
-    <Trace: 2 records, 1 older let go>
+    <Trace: 2 records, 1 older discarded>
     >>> [record.event.neighbors for record in trace.since(1)]
     [1, 2]
     """
@@ -133,7 +133,7 @@ class Trace:
         return self._records[index]
 
     def __repr__(self) -> str:
-        gone = f", {self.let_go:,} older let go" if self.let_go else ""
+        gone = f", {self.let_go:,} older discarded" if self.let_go else ""
         return f"<Trace: {len(self):,} records{gone}>"
 
     def _note_gap(self, losses: Losses) -> None:

@@ -265,8 +265,11 @@ class Measured(Settings, frozen=True):
         `nodes` are matched with those of the trace, in order of appearance.
         """
         if len(self.names) != len(nodes):
-            reason = f"the trace has {len(self.names)} nodes: give as many, and not "
-            raise LocalProtocolError(reason + str(len(nodes)))
+            reason = (
+                f"the trace has {len(self.names)} nodes, but got {len(nodes)}: pass "
+                "one node for each node of the trace"
+            )
+            raise LocalProtocolError(reason)
         place = dict(zip(self.names, nodes, strict=True))
         away = dict.fromkeys(place, 0.0)  # offline since this time
         changes = []

@@ -201,8 +201,8 @@ def table_of(packets: Any) -> pd.DataFrame:
     table = packets.table() if hasattr(packets, "table") else packets
     if not hasattr(table, "columns") or "wire_bytes" not in table.columns:
         reason = (
-            f"no packets in a {type(packets).__name__}: give what cluster.capture() "
-            "gave, or the table of it"
+            f"expected captured packets, got {type(packets).__name__}: pass the "
+            "result of cluster.capture(), or its table()"
         )
         raise LocalProtocolError(reason)
     packet_table: pd.DataFrame = table

@@ -200,7 +200,7 @@ def test_partition_blocks_traffic_until_healed(cluster: Cluster) -> None:
 
 
 def test_partition_rejects_a_node_in_two_groups(cluster: Cluster) -> None:
-    with pytest.raises(ClusterError, match="n01 stands in two groups"):
+    with pytest.raises(ClusterError, match="n01 is in two groups"):
         cluster.partition([[0, 1], [1, 2]])
 
 

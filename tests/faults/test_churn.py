@@ -66,7 +66,7 @@ def test_trace_replay_assumes_all_nodes_start_alive():
         (9.0, 6, "kill"),
     ]  # fmt: skip
     with pytest.raises(
-        LocalProtocolError, match="has 2 nodes: give as many, and not 1"
+        LocalProtocolError, match="has 2 nodes, but got 1: pass one node"
     ):
         list(trace.changes(random.Random(7), [4], 10.0))
 

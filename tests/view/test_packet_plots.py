@@ -100,7 +100,7 @@ def test_subset_of_a_packet_table_can_be_plotted(packets):
 
 
 def test_rejects_input_that_is_not_a_capture():
-    with pytest.raises(LocalProtocolError, match="no packets in a list: give what"):
+    with pytest.raises(LocalProtocolError, match="captured packets, got list: pass"):
         series.node_bytes([1, 2])
 
 

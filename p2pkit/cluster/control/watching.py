@@ -302,4 +302,4 @@ class MessageWindow:
         return len(self.flights)
 
     def __repr__(self) -> str:
-        return f"<Window: {len(self.flights):,} messages, {self.let_go:,} let go>"
+        return f"<Window: {len(self.flights):,} messages, {self.let_go:,} discarded>"

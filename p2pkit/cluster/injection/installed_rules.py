@@ -71,7 +71,7 @@ def partition(run: ClusterRun, groups: Sequence[Iterable[int]]) -> InstalledRule
         raise ClusterError(reason)
     names = Counter(node.name for group in members for node in group)
     if twice := sorted(name for name, times in names.items() if times > 1):
-        reason = f"{twice[0]} stands in two groups: a node is in one part, or in none"
+        reason = f"{twice[0]} is in two groups: put each node in at most one group"
         raise ClusterError(reason)
     rule = Partition([[node.address for node in group] for group in members])
     return InstalledRules(run, [rule])

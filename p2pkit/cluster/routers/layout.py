@@ -164,8 +164,8 @@ def _router_per_node(wanted: Mapping[str, Any], size: int) -> Iterator[Router]:
         is_share = (isinstance(share, float) and 0 < share <= 1) or share == 0
         if not is_share or round((total + share) * size) - taken > len(free):
             reason = (
-                f"{brief(share)} is no share of the nodes for {brief(kind)}: give "
-                "shares such as 0.25, together at most 1.0, or a list of nodes"
+                f"invalid share {brief(share)} for {brief(kind)}: pass fractions "
+                "such as 0.25 that add up to at most 1.0, or a list of nodes"
             )
             raise ClusterError(reason)
         total += share

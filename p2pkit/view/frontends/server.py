@@ -226,8 +226,8 @@ class Page(Closing):
         if not is_loopback(host):
             port = self.port
             return (
-                "This page opens under a name of your own machine alone, such as "
-                f"localhost, and not under {host[:80]}. Forward its port, as with ssh "
+                "This page is served only under a loopback name such as localhost, "
+                f"not under {host[:80]}. Forward its port, as with ssh "
                 f"-L {port}:{HOST}:{port}, and open http://localhost:{port}/ with the "
                 "same token; or watch the cluster in a notebook's cell."
             )

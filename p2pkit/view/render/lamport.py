@@ -198,7 +198,7 @@ def _step_arrows(
 ) -> list[Arrow]:
     """Return request and response arrows per lookup step; arrivals are estimated."""
     arrows = []
-    guess = "When the question arrived is not known: half-way is assumed."
+    guess = "The request's arrival time is unknown; the midpoint is assumed."
     for step in finished.steps:
         peer = name_of(step.peer, named)
         half_s = (step.asked_s + step.ended_s) / 2

@@ -254,8 +254,8 @@ def test_trial_passes_only_with_every_safeguard():
     ("options", "said"),
     [
         ({"routers": {"cone": 0.5}}, "one of full-cone"),
-        ({"routers": {"symmetric": 2}}, "no share"),
-        ({"routers": {"symmetric": 0.7, "full-cone": 0.7}}, "no share"),
+        ({"routers": {"symmetric": 2}}, "invalid share"),
+        ({"routers": {"symmetric": 0.7, "full-cone": 0.7}}, "invalid share"),
         ({"routers": {"symmetric": 1.0}}, "leave one public"),
         ({"routers": {"symmetric": [9]}}, "no node 9"),
         ({"routers": {"symmetric": [1], "full-cone": [1]}}, "two routers"),
