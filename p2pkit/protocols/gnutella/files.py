@@ -133,7 +133,10 @@ class Downloads:
         """Fetch a file, or its byte range ``[start, end)``."""
         stop = hit.size_bytes if end is None else min(end, hit.size_bytes)
         if not 0 <= start <= stop:
-            reason = f"a file of {hit.size_bytes} bytes has none from {start} to {end}"
+            reason = (
+                f"invalid byte range from {start} to {end} for a file of "
+                f"{hit.size_bytes} bytes: start must be between 0 and the end"
+            )
             raise LocalProtocolError(reason)
         self._started += 1
         download = Download(self.ctx.now(), self._started, hit, start, stop)

@@ -62,8 +62,8 @@ class Library:
             or not name.isprintable()
         ):
             reason = (
-                f"{brief(name)} is no name: give one line of 1 to {MAX_NAME_BYTES} "
-                "bytes, with a word in it"
+                f"invalid file name {brief(name)}: use one line of 1 to "
+                f"{MAX_NAME_BYTES} bytes that contains a word"
             )
             raise LocalProtocolError(reason)
         if len(data) > MAX_FILE_BYTES or len(self.files) >= MAX_FILES:

@@ -283,8 +283,8 @@ class Downloader:
             return 0
         if not is_whole and not store.is_part:
             reason = (
-                f"{store.root} is there and has other content: move it away, or choose "
-                "another folder"
+                f"{store.root} already exists with different content: move it, or "
+                "choose another folder"
             )
             raise LocalProtocolError(reason)
         length = sum(map(metainfo.piece_size, range(metainfo.count)))

@@ -32,7 +32,7 @@ def pieces(trace: Iterable[Record], ax: Axes | None = None) -> Axes:
         if isinstance(record.event, PieceVerified)
     ]
     if not arrivals:
-        reason = "no piece has come yet: have a node share something, others fetch it"
+        reason = "no piece was received yet: share a file and download it first"
         raise LocalProtocolError(reason)
     names = sorted({node for node, _, _ in arrivals})
     count = 1 + max(index for _, index, _ in arrivals)

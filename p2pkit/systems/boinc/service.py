@@ -78,7 +78,10 @@ def program_of(function: object) -> bytes:
         with _pickle_user_modules():
             pickled = b64encode(zlib.compress(cloudpickle.dumps(function)))
     except Exception as error:
-        reason = f"the function cannot travel ({error}): make such objects inside it"
+        reason = (
+            f"cannot serialize the function ({error}): create objects that cannot "
+            "be pickled inside the function"
+        )
         raise LocalProtocolError(reason) from error
     job = PICKLE_TEMPLATE.format(version=sys.version_info[:2], pickled=pickled)
     return _program(job)

@@ -117,8 +117,8 @@ def write_path(root: Cid, blocks: Blocks, path: Path | str) -> None:
             extracted.rename(path)
         elif add_path(path, hidden=True) != add_path(extracted, hidden=True):
             reason = (
-                f"{path} is there and has other content: move it away, or choose "
-                "another folder"
+                f"{path} already exists with different content: move it, or "
+                "choose another folder"
             )
             raise LocalProtocolError(reason)
 

@@ -306,7 +306,7 @@ def test_fetch_fails_if_unreachable_and_no_push_route() -> None:
 
 
 def test_fetch_rejects_invalid_range() -> None:
-    with pytest.raises(LocalProtocolError, match="a file of 4 bytes has none"):
+    with pytest.raises(LocalProtocolError, match=r"invalid byte range .* of 4 bytes"):
         OneServent().node.fetch(make_hit(), 3, 2)
     assert OneServent().node.fetch(make_hit(), 2, 2).result == b""
 
@@ -407,7 +407,7 @@ def test_shared_file_library_size_is_bounded() -> None:
     with pytest.raises(LocalProtocolError, match="exceeds that limit"):
         library.add("one more")
     for name in ("...", "two\nlines", "x" * 256, "a\0b"):
-        with pytest.raises(LocalProtocolError, match="is no name"):
+        with pytest.raises(LocalProtocolError, match="invalid file name"):
             Library().add(name)
 
 

@@ -164,7 +164,7 @@ def test_existing_file_with_different_content_is_not_overwritten(
     done = get(p2pkit, magnet, tmp_path)
 
     assert done.returncode == 1
-    assert "has other content: move it away" in done.stderr
+    assert "exists with different content: move it" in done.stderr
     assert (tmp_path / "lecture.mp4").read_bytes() == b"my own"
 
 

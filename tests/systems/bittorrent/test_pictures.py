@@ -30,7 +30,7 @@ def test_piece_map_shows_arrival_times_and_masks_missing_pieces():
     times_s = ax.images[0].get_array()
     assert times_s.filled(-1).tolist() == [[3, -1, 0], [-1, -1, 1]]
     assert [one.get_text() for one in ax.get_yticklabels()] == ["n01", "n02"]
-    with pytest.raises(LocalProtocolError, match="no piece has come yet"):
+    with pytest.raises(LocalProtocolError, match="no piece was received yet"):
         pictures.pieces([])
 
 

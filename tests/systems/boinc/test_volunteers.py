@@ -125,7 +125,7 @@ def test_unsendable_job_raises_and_the_project_stays_usable():
     lock = threading.Lock()
     with project() as crowd:
         for job, inputs, said in [
-            (lambda _: lock, [1], "function cannot travel"),
+            (lambda _: lock, [1], "cannot serialize the function"),
             (abs, [lock], "inputs cannot be sent"),
             (len, ["x" * 3_000_000], "an input has 3000002 bytes"),
         ]:

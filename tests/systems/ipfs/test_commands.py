@@ -75,7 +75,9 @@ def test_get_fetches_once_and_overwrites_nothing(node, tmp_path) -> None:
     assert (tmp_path / str(ROOT) / "film.mp4").read_bytes() == FILM
 
     (tmp_path / "film.mp4").write_bytes(b"mine")
-    assert "other content" in get(f"{ROOT}/film.mp4", tmp_path, node["listen"]).stderr
+    assert (
+        "different content" in get(f"{ROOT}/film.mp4", tmp_path, node["listen"]).stderr
+    )
     assert (tmp_path / "film.mp4").read_bytes() == b"mine"
 
 

@@ -172,7 +172,7 @@ def test_key_at_the_sibling_limit_rejects_more_and_loses_none():
     [
         (Dynamo, "put", (b"k", 5), "bytes or text"),
         (Dynamo, "put", (b"k", bytes(8193)), "at most 8,192"),
-        (Dynamo, "put", (b"k", b"v", "clock"), "no context"),
+        (Dynamo, "put", (b"k", b"v", "clock"), "not a valid context"),
         (Dynamo, "get", (None,), "bytes or text"),
         (Dynamo, "retire", ([3],), "address must be a peer"),
         (Storage, "get", ("key",), "key must be an id"),

@@ -316,7 +316,7 @@ class Member(Protocol):
     def retire(self, address: Address) -> None:
         """Remove a member from the ring permanently; others take over its keys."""
         if not any(address == member for member in self.members.heartbeats):
-            reason = f"{brief(address)} is no member: name one by its (host, port)"
+            reason = f"{brief(address)} is not a member: pass a member's (host, port)"
             raise LocalProtocolError(reason)
         self.members.merge(((address, RETIRED_HEARTBEAT, False),))
 
@@ -380,5 +380,5 @@ def require_type(argument: object, kind: Any, what: str) -> Any:
     try:
         return convert(argument, kind)
     except (ValidationError, UnicodeError):
-        reason = f"{brief(argument)} is no {what}"
+        reason = f"{brief(argument)} is not a valid {what}"
         raise LocalProtocolError(reason) from None
