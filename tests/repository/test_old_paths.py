@@ -237,7 +237,7 @@ def test_lab_rejects_an_answer_importing_a_banned_module_that_has_moved(path, cl
     )
 
     assert LocalSubject(namespace).call("pick") == "rarest_first"
-    with pytest.raises(LabError, match="which this lab closes"):
+    with pytest.raises(LabError, match="which this lab forbids"):
         LocalSubject(namespace, closed).call("pick")
 
 
@@ -246,7 +246,7 @@ def test_banning_the_classroom_package_also_bans_modules_moved_out_of_it():
     namespace = {"__name__": "solution"}
     exec("from p2pkit.classroom.chain import fork_probability as answer", namespace)
 
-    with pytest.raises(LabError, match="which this lab closes"):
+    with pytest.raises(LabError, match="which this lab forbids"):
         LocalSubject(namespace, lab.all_closed).call("answer", 1.0, 1.0)
 
 

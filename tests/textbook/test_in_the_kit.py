@@ -112,7 +112,7 @@ from p2pkit.textbook.chord import is_between
 def within(place, after, upto, bits):
     return place == upto or is_between(place, after, upto)
 """
-REFUSAL = "within takes something from p2pkit.textbook.chord"
+REFUSAL = "within uses code from p2pkit.textbook.chord"
 
 
 def test_a_notebook_refuses_an_answer_from_the_textbook():

@@ -141,7 +141,7 @@ def run_conform(protocol: str, address: str) -> None:
         say(str(finding))
         broken += finding.breaks
         kept += finding.rule.is_must and not finding.unlike
-    say(f"{kept} of {kept + broken} rules that a node must keep are kept.")
+    say(f"The node follows {kept} of {kept + broken} mandatory rules.")
     _exit_if_failed(broken > 0)
 
 

@@ -40,7 +40,7 @@ class Bounds(NamedTuple):
         for name in given:
             if name not in self._fields:
                 names = get_close_matches(name, self._fields) or self._fields
-                reason = f"{name} is no bound of a search: use {', '.join(names)}"
+                reason = f"unknown search bound {name!r}: use {', '.join(names)}"
                 raise LabError(reason)
         bounds = self._replace(**given)
         bounds._validate()

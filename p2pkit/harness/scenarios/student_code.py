@@ -109,8 +109,8 @@ class LocalSubject:
                 or kind.__module__ != cls.__module__
             ):
                 reason = (
-                    f"{names[0]} does nothing yet that {kind.__name__} does not: what "
-                    "it inherits earns nothing"
+                    f"{names[0]} adds no behavior to {kind.__name__} yet: inherited "
+                    "code earns no points, so implement its methods"
                 )
                 raise LabError(reason)
             if _adds_behavior(kind, cls.__mro__[number + 1]):
@@ -123,8 +123,8 @@ class LocalSubject:
             for home in homes(definition, self._namespace.get("__name__", "")):
                 if is_within(home, self._forbidden):
                     reason = (
-                        f"{name} takes something from {home}, which this lab closes: "
-                        "the answer stands there. Write it yourself"
+                        f"{name} uses code from {home}, which this lab forbids "
+                        "because it contains the answer: write your own implementation"
                     )
                     raise LabError(reason)
             self._verified[name] = definition

@@ -159,5 +159,5 @@ def test_inherited_behavior_does_not_count_as_an_answer(
     if is_own:
         subject.require_own(["Below"])
     else:
-        with pytest.raises(LabError, match="Below does nothing yet that Above does no"):
+        with pytest.raises(LabError, match="Below adds no behavior to Above yet"):
             subject.require_own(["Below"])
