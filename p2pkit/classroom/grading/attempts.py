@@ -113,7 +113,10 @@ def ignored_ids(attempts: Sequence[Attempt], settings: Settings) -> set[str]:
             for label in labels
             if label.number
         }
-        return {(attempt.lab, attempt.content, *number) for number in numbers}
+        return {
+            (attempt.lab, attempt.content, *platform_and_number)
+            for platform_and_number in numbers
+        }
 
     marked = {id_ for id_, mark in settings.attempts.items() if mark == "ignore"}
     known = {

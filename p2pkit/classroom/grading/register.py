@@ -176,7 +176,7 @@ class Register:
 
     def unused_rows(self, labels: Iterable[tuple[Label, str]]) -> list[str]:
         """Return the keys in the table of names that apply to no label and lab."""
-        return sorted(self.names.keys() - {self._row(*label) for label in labels})
+        return sorted(self.names.keys() - {self._row(*pair) for pair in labels})
 
     def _row(self, label: Label, slug: str) -> str:
         keys = _row_keys(label)

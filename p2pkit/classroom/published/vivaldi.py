@@ -191,8 +191,8 @@ def _case_rows(
         f"{name}, {case.nodes} nodes in {case.dimensions}-D, {count} cycles, "
         f"median of {len(seeds)} runs"
     )
-    means = [fmean(error) for error in all_errors]
-    worst = [max(error) for error in all_errors]
+    means = [fmean(run_errors) for run_errors in all_errors]
+    worst = [max(run_errors) for run_errors in all_errors]
     limits = (case.mean_limit, case.max_limit) if is_published else (None, None)
     yield _limit_row(what, "mean error", median(means), limits[0])
     yield _limit_row(what, "largest error", median(worst), limits[1])
@@ -204,8 +204,8 @@ def _case_rows(
     if name == "circle":
         # The errors in the heights of the circle's center node and of the others
         heights = [[node.coordinate.height_s for node in nodes] for nodes, _ in runs]
-        center = median(height[0] for height in heights) / case.far_s
-        others = median(max(height[1:]) for height in heights) / case.far_s
+        center = median(run_heights[0] for run_heights in heights) / case.far_s
+        others = median(max(run_heights[1:]) for run_heights in heights) / case.far_s
         limit = 0.03 if is_published else None
         yield _limit_row(what, "height missing", abs(1.0 - center), limit)
         yield _limit_row(what, "height of others", others, limit)

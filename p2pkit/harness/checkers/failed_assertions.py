@@ -58,7 +58,9 @@ def failure_of(error: BaseException, names: Mapping[Address, str]) -> Failure | 
         }
     records = tuple(value for value in variables.values() if isinstance(value, Record))
     texts = ((name, _text(value, names)) for name, value in variables.items())
-    values = [text for text in texts if not text[1].startswith("<")][:MAX_VALUES]
+    values = [named_text for named_text in texts if not named_text[1].startswith("<")][
+        :MAX_VALUES
+    ]
     place = f"{Path(file).name}, line {line}, in {frame.f_code.co_name}"
     return Failure(place, source, tuple(values), records)
 

@@ -18,15 +18,15 @@ def is_curve(table: pd.DataFrame, names: list[str], x: str) -> bool:
     values in all. `names` are the parameters. Logs a warning if it only varies.
     """
     runs = table.dropna(subset=[x]).groupby([*names, "seed"], dropna=False, sort=False)
-    values = [column for _, column in runs[x]]
-    if all(value.nunique() == 1 for value in values):
+    columns = [column for _, column in runs[x]]
+    if all(column.nunique() == 1 for column in columns):
         return False
     if all(
-        value.is_monotonic_increasing or value.is_monotonic_decreasing
-        for value in values
+        column.is_monotonic_increasing or column.is_monotonic_decreasing
+        for column in columns
     ):
         return True
-    if len({frozenset(value) for value in values}) == 1:
+    if len({frozenset(column) for column in columns}) == 1:
         return True
     logging.getLogger("p2pkit").warning(
         "%s varies within a run, and is drawn as its mean: for a curve, sort the table "

@@ -400,7 +400,7 @@ def relays_probes(subject: Subject, case: Case) -> Verdict:
         ),
         ask(
             "the ack is relayed to the requester, with the requester's tag",
-            [[(packet.to, packet.message) for packet in reply] for reply in replies]
+            [[(packet.to, packet.message) for packet in packets] for packets in replies]
             == [[(asker, wire.Ack(7))], [(other, wire.Ack(7))]],
             "Ack(7) to each asker",
             "; ".join(listed(reply, node) for reply in replies),

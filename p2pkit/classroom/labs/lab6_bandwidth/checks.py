@@ -228,10 +228,12 @@ def _check_prediction(
     subject: Subject, claim: str, shapes: list[tuple[int, int]], mtu: int
 ) -> Finding:
     headers = 20 + TCP_BYTES
-    packets = [[mtu] * full + [headers + rest] * bool(rest) for full, rest in shapes]
-    few = [sum(packet) - headers * len(packet) for packet in packets]
+    sizes_by_message = [
+        [mtu] * full + [headers + rest] * bool(rest) for full, rest in shapes
+    ]
+    few = [sum(sizes) - headers * len(sizes) for sizes in sizes_by_message]
     predicted = [subject.call("on_the_wire", size, mtu) for size in few]
-    truth = [sum(packet) + ETHERNET_BYTES * len(packet) for packet in packets]
+    truth = [sum(sizes) + ETHERNET_BYTES * len(sizes) for sizes in sizes_by_message]
     right = [
         not isinstance(a, bool) and a == b
         for a, b in zip(predicted, truth, strict=True)

@@ -93,7 +93,7 @@ class Refused(Message, frozen=True):
 
 def pack_counts(counts: Sequence[tuple[int, int, int]]) -> bytes:
     """Encode the counts of several torrents for a `Scraped` reply."""
-    return b"".join(struct.pack("!III", *count) for count in counts)
+    return b"".join(struct.pack("!III", *torrent_counts) for torrent_counts in counts)
 
 
 # Wire format: the fields in order, with the action number before the `tid`.
