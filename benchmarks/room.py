@@ -14,7 +14,7 @@ import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ProcessPoolExecutor, ThreadPoolExecutor
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
 from typing import Any
 from urllib.request import ProxyHandler, build_opener
@@ -23,7 +23,8 @@ import psutil
 
 from benchmarks.report import figure, line, run_benchmark
 from p2pkit import Guest, Room, textbook, watch
-from p2pkit.core import Id
+from p2pkit.core import RequestTimeout
+from p2pkit.textbook.kademlia import hash_of
 
 GUESTS = 100
 PROCESSES = 4
@@ -49,15 +50,17 @@ def _join(address: str, code: str, name: str) -> float:
     return time.monotonic() - began_s
 
 
-def _put(name: str) -> Id:
-    key: Id = _guests[name].put(name)
-    return key
+def _put(label: str, name: str) -> None:
+    with suppress(RequestTimeout):  # its value then counts as not found
+        _guests[name].put(f"{name} {label}")
 
 
-def _finds_value(keys: dict[str, Id], name: str) -> bool:
+def _finds_value(label: str, name: str) -> bool:
     """Return whether a guest finds the value of a guest in another process."""
-    owner = NAMES[NAMES.index(name) - 1]
-    return bool(_guests[name].get(keys[owner]) == owner.encode())
+    value = f"{NAMES[NAMES.index(name) - 1]} {label}".encode()
+    with suppress(RequestTimeout):
+        return bool(_guests[name].get(hash_of(value)) == value)
+    return False
 
 
 def _leave(name: str) -> None:
@@ -127,9 +130,14 @@ def measure_class(room: Room, laptops: Laptops, *, is_at_once: bool) -> None:
             "max_s": round(max(joins_s), 2),
         }
     )
-    keys = call_all(_put)
-    hits = sum(call_all(partial(_finds_value, keys)).values())
-    name = f"values found after joining {manner}"
+    measure_values(laptops.in_turn, f"joined {manner}, called in turn")
+
+
+def measure_values(call_all: Callable[..., dict[str, Any]], label: str) -> None:
+    """Have each guest store a value, and then get another's."""
+    call_all(partial(_put, label))
+    hits = sum(call_all(partial(_finds_value, label)).values())
+    name = f"values found by guests who {label}"
     figure(name, f"{GUESTS} of {GUESTS}", f"{hits} of {GUESTS}", ok=hits == GUESTS)
 
 
@@ -166,6 +174,7 @@ def main() -> None:
             with watch(room, where="browser", show=False) as view:
                 laptops.pools[0].submit(_read_events, str(view.url)).result()
                 measure_idle(room, laptops, "idle room with a watcher")
+            measure_values(laptops.at_once, "all called at once")
             laptops.in_turn(_leave)
 
 

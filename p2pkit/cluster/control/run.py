@@ -120,6 +120,7 @@ class ClusterRun:
         self.results: RunFolder | None = None
         self.captured: Callable[[], Packets | None] = lambda: None  # the latest
         self.on_host_restart: list[Callable[[int], object]] = []  # called with the host
+        self.on_move: list[Callable[[], object]] = []  # a node has another address
         self.kinds = [NodeKind(task.protocol_class, task.config)]
         self.routers: _Routers | None = None
         self.wire_class = task.node_class()  # with the NAT traversal layer, if any
@@ -511,6 +512,8 @@ class ClusterRun:
         node.address = address
         self.frame_builder.add_node(node.name, node_id, address, node.is_attacker)
         self.place_nodes([node])
+        for call in self.on_move:
+            call()
         if self.rules:
             self.apply_fault_plan()
 

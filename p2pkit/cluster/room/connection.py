@@ -69,7 +69,7 @@ class Connection:
         self._unanswered: deque[_Pending] = deque()
         self._silent_heartbeats = 0
         self._paid_until_s = 0.0
-        self._is_slowed = False
+        self._is_paying_for_answer = False  # the room, not she, is then slow
         self._notices: set[str] = set()
 
     def has_room_for(self, sender: Address) -> bool:
@@ -103,7 +103,10 @@ class Connection:
         if self._writer.transport.get_write_buffer_size() > MAX_UNREAD_BYTES:
             reason = "your laptop does not read what the room sends"
             raise LimitExceeded(reason)
-        if not self._is_slowed:
+        if len(self._queued) > MAX_BACKLOG:
+            reason = f"more than {MAX_BACKLOG:,} timers and calls wait for your node"
+            raise LimitExceeded(reason)
+        if not self._is_paying_for_answer:
             self._silent_heartbeats += 1
         if self._silent_heartbeats > frames.SILENT_HEARTBEATS:
             silent_s = frames.SILENT_HEARTBEATS * frames.HEARTBEAT_S
@@ -143,7 +146,9 @@ class Connection:
                 on_request(frame)
             cost = _cost_of(frame) + size_bytes / _BYTES_PER_MESSAGE
             took_s = time.thread_time() - began_s
+            self._is_paying_for_answer = isinstance(frame, Answer)
             await self._pay(max(cost, took_s / MAX_SHARE * OUTPUTS_HZ))
+            self._is_paying_for_answer = False
 
     def _on_answer(self, answer: Answer) -> None:
         if not self._unanswered:
@@ -151,9 +156,6 @@ class Connection:
             raise LimitExceeded(reason)
         if _count_outputs(answer) > frames.MAX_OUTPUTS:
             reason = f"your node sends over {frames.MAX_OUTPUTS:,} messages at once"
-            raise LimitExceeded(reason)
-        if len(self._queued) > MAX_BACKLOG:
-            reason = f"more than {MAX_BACKLOG:,} timers and calls wait for your node"
             raise LimitExceeded(reason)
         self._silent_heartbeats = 0
         on_answer = self._unanswered.popleft().on_answer
@@ -166,12 +168,10 @@ class Connection:
         now_s = time.monotonic()
         start_s = max(self._paid_until_s, now_s - BURST_S)
         self._paid_until_s = start_s + messages / OUTPUTS_HZ
-        self._is_slowed = self._paid_until_s > now_s
         is_behind = len(self._unanswered) == WINDOW or self._paid_until_s > now_s + 0.5
-        if self._is_slowed and is_behind:
+        if self._paid_until_s > now_s and is_behind:
             self.notify(_SLOWED)
         await asyncio.sleep(max(0.0, self._paid_until_s - now_s))
-        self._is_slowed = False
 
     def _fill_window(self) -> None:
         while self._queued and len(self._unanswered) < WINDOW:

@@ -54,6 +54,9 @@ HEARTBEAT_S = 1.0
 SILENT_HEARTBEATS = 5
 """A guest that answers nothing for this many heartbeats is dropped."""
 
+CLOSED = "the lecturer has closed the room"
+"""The one reason for a dismissal after which no guest can come back."""
+
 CAUSE_STEP = 4
 _LENGTH_BYTES = 4
 

@@ -181,6 +181,8 @@ class Guest(Closing):
 
 
 def _with_remedy(error: ClusterError) -> str:
+    if str(error) == frames.CLOSED:
+        return frames.CLOSED
     return f"{error}\nYour node counts as crashed until you join again."
 
 

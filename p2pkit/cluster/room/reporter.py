@@ -9,6 +9,7 @@ from typing import Any
 from p2pkit.cluster.room import frames
 from p2pkit.cluster.room.values import dump_value
 from p2pkit.cluster.telemetry.default_drawing import look_function
+from p2pkit.cluster.telemetry.reporter import read_look
 from p2pkit.core import Crashed
 from p2pkit.core.description import Look
 from p2pkit.core.state import details_of
@@ -16,7 +17,7 @@ from p2pkit.core.state import details_of
 REPORT_S = 0.05
 """Minimum time between two readings of the whole state, unless a call has ended."""
 
-PAUSE_FACTOR = 10
+PAUSE_FACTOR = 50
 """The time between two such readings is also this multiple of what one takes."""
 
 _PART_NAMES = {"edges": "neighbors", "details": "state", "look": "picture"}
@@ -27,12 +28,15 @@ class Reporter:
 
     def __init__(self, protocol: Any, nodes: int) -> None:
         look = look_function(type(protocol), nodes) or (lambda _: Look())
+        self._look_function = look
+        self._protocol = protocol
         self._readers: dict[str, Callable[[], Any]] = {
             "edges": lambda: list(protocol.neighbors()),
             "details": partial(details_of, protocol),
             "look": partial(look, protocol),
         }
         self._stale = set(self._readers)
+        self._look = b""  # pickled, to see cheaply that it has not changed
         self._reported: dict[str, bytes] = {}
         self._warned: set[str] = set()
         self._due_s = 0.0
@@ -55,13 +59,21 @@ class Reporter:
         is_complete = began_s >= self._due_s and bool(self._stale)
         due = set(self._stale) if is_complete else self._stale & {"look"}
         self._stale -= due
+        spent_s = time.thread_time()
+        if "look" in due and not self._may_look_differ():
+            due.remove("look")
         parts = {part: self._read(part) for part in due}
         changed = dict(parts.items() - self._reported.items())
         self._reported |= parts
         if is_complete:
-            took_s = time.monotonic() - began_s
+            took_s = time.thread_time() - spent_s
             self._due_s = began_s + max(REPORT_S, PAUSE_FACTOR * took_s)
         return frames.Report(**changed) if changed else None
+
+    def _may_look_differ(self) -> bool:
+        before = self._look
+        self._look = read_look(self._look_function, self._protocol)
+        return self._look != before
 
     def _read(self, part: str) -> bytes:
         try:

@@ -92,7 +92,7 @@ class Room(Cluster):
     @property
     def students(self) -> list[Node]:
         """The students' nodes, in the order in which they came."""
-        return [self[name] for name in list(self._seats.former_names)]
+        return [self[index] for index in self._seats.students()]
 
     def add(self, nodes: int = 1) -> list[Node]:
         """Add free seats, and return their nodes; see `Cluster.add`."""
@@ -138,8 +138,9 @@ class Room(Cluster):
     def __repr__(self) -> str:
         if self._seating is None or self._state != "running":
             return f"<Room of {len(self)} {self.protocol_class.__name__} nodes, closed>"
+        entry = "locked" if self._seating.is_locked else f"code {self.code}"
         return (
-            f"<Room at {self.address}, code {self.code}: {len(self.students)} of "
+            f"<Room at {self.address}, {entry}: {len(self.students)} of "
             f"{len(self)} {self.protocol_class.__name__} nodes are students'>"
         )
 

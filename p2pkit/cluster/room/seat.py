@@ -60,7 +60,6 @@ MAX_STORED_BYTES = 16 << 20
 
 _OWN_CALL = "her own call"
 _RECORD_BYTES = 200  # what each of those costs besides its content
-_MAX_ARGUMENT_BYTES = frames.MAX_FRAME_BYTES // 2
 _ERRORS = {kind.__name__: kind for kind in (RequestTimeout, LocalProtocolError)}
 _DRIVER_EVENTS = (Crashed, Dropped, NoSocketLeft)  # the cluster would act on these
 
@@ -129,7 +128,7 @@ class Seat:
         self._look = _StatePart(self, self._checked_look, Look())
         self._student.seat = self
         me = dump_value(ctx.me, frames.MAX_VALUE_BYTES)
-        settings = dump_value(_settings_of(config), _MAX_ARGUMENT_BYTES)
+        settings = dump_value(_settings_of(config), frames.MAX_VALUE_BYTES)
         seed = ctx.rng.getrandbits(60)
         nodes = len(type(self)._addresses())
         self._forward(frames.Start(me, settings, seed, ctx.epoch_s, nodes))
@@ -193,7 +192,7 @@ class Seat:
 
     def _call(self, verb: str, /, *args: Any, **kwargs: Any) -> Operation[Any]:
         try:
-            arguments = dump_exactly((args, kwargs), _MAX_ARGUMENT_BYTES)
+            arguments = dump_exactly((args, kwargs), frames.MAX_VALUE_BYTES)
         except NotSerializable as error:
             reason = f"cannot pass these arguments of {verb} to a laptop: {error}"
             raise LocalProtocolError(reason) from None

@@ -45,8 +45,8 @@ class Seating:
 
     def __init__(self, run: ClusterRun, listen: Address) -> None:
         self._run = run
-        self._lock = threading.RLock()
-        self._is_locked = False
+        self._lock = run.carrier.lock  # as for every other change of the nodes
+        self.is_locked = False
         self._is_closed = False
         self._arrivals = queue.SimpleQueue[Arrived | None]()
         self._joining: Future[Any] | None = None  # the latest bootstrap
@@ -57,8 +57,14 @@ class Seating:
         address, self.code = self._command("describe")
         self.address = format_address(address)
         self.publish()
+        run.on_move.append(self.publish)
         for work in (self._read_news, self._seat_arrivals):
             threading.Thread(target=work, name="p2pkit-room", daemon=True).start()
+
+    def students(self) -> list[int]:
+        """Return the indices of the students' nodes, in the order of their arrival."""
+        with self._lock:
+            return [self._run.by_name[name].index for name in self.former_names]
 
     def remove(self, name: str) -> None:
         """Dismiss a student, and start the room's own class at her seat."""
@@ -76,7 +82,7 @@ class Seating:
     def lock(self, is_locked: bool) -> None:
         """Refuse newcomers, or admit them again."""
         with self._lock:
-            self._is_locked = is_locked
+            self.is_locked = is_locked
             self._command("lock", is_locked)
             self.publish()
 
@@ -108,7 +114,7 @@ class Seating:
                 for node in nodes
             }
             self._command("announce", roster)
-            entry = "closed to newcomers" if self._is_locked else f"code {self.code}"
+            entry = "closed to newcomers" if self.is_locked else f"code {self.code}"
             run.frame_builder.set_status("Room", f"{self.address}, {entry}")
             run.frame_builder.set_status("Students", _list_latest([*self.former_names]))
 

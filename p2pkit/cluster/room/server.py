@@ -176,7 +176,7 @@ class RoomServer:
         """Tell every guest that the room closes."""
         self._is_locked = True
         for student in self._students.values():
-            self._dismiss(student.connection, "the lecturer has closed the room")
+            self._dismiss(student.connection, frames.CLOSED)
 
     def _is_latest(self, name: str, connection: int) -> bool:
         student = self._students.get(name.casefold())

@@ -28,6 +28,7 @@ from p2pkit.cluster.room.values import (
     convert,
     dump_exactly,
     dump_or_describe,
+    load_exactly,
     load_value,
 )
 from p2pkit.core import ClusterError, Contact, Crashed, Operation, P2PError, Record
@@ -189,19 +190,22 @@ class Worker:
             case frames.Fire(timer):
                 driver.fire(timer)
             case frames.Call(number, verb, arguments):
-                args, kwargs = load_value(arguments, self._classes)
-                operation = self._call_for_room(verb, args, kwargs, frame.cause)
+                operation = self._call_for_room(verb, arguments, frame.cause)
                 operation.then(partial(self._on_end, number, dump_exactly))
                 if verb == "bootstrap":
                     operation.then(self._on_joined)
+            case frames.Granted(number, request) if request not in self.own_calls:
+                error = "ClusterError", "the node that was called has ended"
+                driver.record(frames.Returned(number, error=error))
             case frames.Granted(number, request):
                 call = self.own_calls[request]
                 operation = self._call(*call[:4], frame.cause)
                 operation.then(partial(self._on_end, number, dump_or_describe))
                 operation.then(partial(self._on_own_end, request))
 
-    def _call_for_room(self, verb: str, args: Any, kwargs: Any, cause: int) -> Any:
+    def _call_for_room(self, verb: str, arguments: bytes, cause: int) -> Any:
         try:
+            args, kwargs = load_exactly(arguments, self._classes)
             method = method_of(self._protocol_class, verb)  # only a public one
             bound = method.bind(args, kwargs, self.find_node)
         except (P2PError, TypeError) as error:

@@ -47,7 +47,7 @@ def test_every_guest_finds_every_guests_value(kind, monkeypatch):
         assert all(type(key) is Id for key in keys)
         for node in (*guests, room["Ben"], room[7]):
             assert {key: node.get(key) for key in keys} == keys
-        assert all(check.holders(room, key) for key in keys)
+        hall.until(lambda: all(check.holders(room, key) for key in keys))
         assert check.connected(room)
 
 
@@ -132,7 +132,7 @@ def test_solutions_of_lab_3_form_a_ring():
         guests = both_solutions(hall, "lab3_chord")
         room = hall.room.wait_ready()
 
-        assert check.ring(room)
+        hall.until(lambda: check.ring(room))
         for guest in guests:
             assert [guest.lookup(node.id).id for node in room] == [n.id for n in room]
 
@@ -159,6 +159,7 @@ def test_a_guests_call_has_the_programs_messages_hops_and_losses(seeds):
             other = room.begin(seed % 6, "run", "second", second)
             with measure_cost(room) as cost:
                 ada.run("first", first)
+                ada.inspect()  # after this round trip, the room knows that it has ended
             story = (report := director(room).latest_report()) and report.story
             other.result(60)
             room.advance(1)  # time for any message that the count has missed

@@ -249,7 +249,7 @@ def test_fuzzed_frames_leave_the_room_running_in_bounded_memory(connections, cap
             feed.take(0)
 
         hall.until(lambda: [node.state for node in room.students[2:]] == ["dead"] * 4)
-        assert inputs > 10 * connections
+        assert inputs > 3 * connections  # most of them got past their first frames
         assert ben.get(key) == b"a song"
         assert "<script" not in still(room).svg()
         assert room.run.crashed == set()

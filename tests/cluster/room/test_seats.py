@@ -157,6 +157,14 @@ def test_churn_does_not_revive_or_blame_an_absent_student(hall):
     assert run.crashed == set()
 
 
+def test_a_call_on_its_way_during_a_restart_does_not_cost_her_the_seat(hall):
+    ada = hall.join("Ada")
+    ada._client.send(frames.Request(999, "read", b"\x90"))  # her node has given it up
+
+    assert ada.read() == []
+    assert ada.state == "alive"
+
+
 def test_a_fixed_topology_says_that_it_cannot_grow(hall):
     with pytest.raises(ClusterError, match="open a new room with more nodes"):
         hall.room.add(2)
@@ -224,6 +232,7 @@ def test_the_lecturer_crashes_restarts_and_cuts_off_a_student(hall):
 
     hall.room.partition([["Ada", 2], ["Ben", 3]])
     ben.write("Ada", "lost")
+    ben.inspect()  # after this round trip, the seat has sent it
     hall.room.heal()
     assert_goes_on(hall, ben, ada)
     assert ada.read() == ["edited", "still there"]
