@@ -5,6 +5,7 @@ import subprocess
 import sys
 from pathlib import Path
 
+from tests.cluster.room import machine
 from tests.package.environments import CONSTRAINTS, ENVIRONMENT, git, run
 
 PYTHON_VERSION = "3.11"  # the oldest, whose clocks are coarse
@@ -19,6 +20,8 @@ PROGRAMS = {
 # Wine's server owns the sockets, so it starts and ends inside the namespace.
 NAMESPACE = ["unshare", "--map-current-user", "--keep-caps", "--net"]
 SESSION = 'ip link set lo up; wine "$@"; status=$?; wineserver -k; exit $status'
+# Wine 8 can hand Python only pipes as standard streams.
+PIPED_SESSION = f"{{ ({SESSION}) 2>&1 >&3 | cat >&2; }} 3>&1"
 SETTINGS = {
     "LANG": "C.UTF-8",
     "WINEDEBUG": "-all",
@@ -60,6 +63,13 @@ class Wine:
         )
         assert done.returncode == 0, done.stdout
         return done.stdout
+
+    def start_machine(self) -> machine.Machine:
+        """Start a Windows Python for a room or a guest, in a namespace of its own."""
+        python = [self.python, *machine.ARGUMENTS]
+        command = [*NAMESPACE, "sh", "-c", PIPED_SESSION, "sh", *python]
+        env = ENVIRONMENT | SETTINGS | {"WINEPREFIX": str(self.prefix)}
+        return machine.Machine(command, env, self.clone)
 
     def install_windows(self) -> None:
         """Create Windows 10 with Python in ``C:\\Python``."""
