@@ -51,7 +51,7 @@ class Machine:
     @property
     def enter(self) -> list[str]:
         """The prefix of a command that runs in this machine's namespaces."""
-        self.run(os.getpid)  # before it answers, it may still be in the test's
+        self.run(bool)  # before it answers, it may still be in the test's
         assert os.readlink(f"/proc/{self.pid}/ns/net") != os.readlink(
             "/proc/self/ns/net"
         )
