@@ -229,8 +229,8 @@ def test_ledger_can_be_printed_and_tabulated(tmp_path: Path) -> None:
     found = ledger_of(tmp_path, [files.udp(PING, A, B)], None)
 
     assert str(found).splitlines()[0].split() == [
-        "said", "Ping", "1", f"{len(PING)}", "B", "as", "packets", "show", "it,",
-        "for", "nobody", "counted",
+        "said", "Ping", "1", f"{len(PING)}", "B", "from", "the", "packets;", "no",
+        "node", "counters",
     ]  # fmt: skip
     assert str(found).splitlines()[-1].split() == ["residue", "0", "0", "B"]
     table = found.to_pandas()
