@@ -40,7 +40,7 @@ def describe_no_success(record: RunRecord) -> str:
 
 
 def responsiveness(record: RunRecord) -> Iterator[Verdict]:
-    """No call succeeded, or none of ten or more calls of one method.
+    """No call succeeded, or a method failed each time in ten or more calls.
 
     Read the errors in ``trial.play(seed).history``.
     """
@@ -49,7 +49,7 @@ def responsiveness(record: RunRecord) -> Iterator[Verdict]:
 
 
 def complete_trace(record: RunRecord) -> Iterator[Verdict]:
-    """The trace has dropped events.
+    """The trace reached its limit and dropped events, so a check may have missed some.
 
     Pass a larger ``trace_limit``.
     """
@@ -63,17 +63,19 @@ def complete_trace(record: RunRecord) -> Iterator[Verdict]:
 
 
 def protocol_state(record: RunRecord) -> Iterator[Verdict]:
-    """A property took ``node.state`` for the protocol's attribute.
+    """A property read ``node.state``, which only says whether the node is running.
 
-    Write ``node.inspect()["state"]``.
+    To read your protocol's own attribute of that name, write
+    ``node.inspect()["state"]``.
     """
     if record.state_reads.is_mistaken:
         yield _inconclusive("the protocol's state is read", record.state_reads.caveat)
 
 
 def recovers(record: RunRecord) -> Iterator[Verdict]:
-    """After the last fault, a node that must serve did not (fails), or was not called.
+    """A node that must serve after the last fault did not, or was never called.
 
+    If it did not serve, the run fails. If it was never called, the run is inconclusive.
     See Recovery, below.
     """
     for unserved in record.probes.unserved:
@@ -101,9 +103,9 @@ def recovers(record: RunRecord) -> Iterator[Verdict]:
 
 
 def deadlock(record: RunRecord) -> Iterator[Verdict]:
-    """A node served a method and then, without a fault, stopped answering it.
+    """A node stopped answering a method that it had served, though no fault occurred.
 
-    Look for a deadlock, or pass ``recovers=False``.
+    Look for a deadlock. If the silence is intended, pass ``recovers=False``.
     """
     for silent in record.probes.silent:
         if silent.is_probed and silent.node is not None:
@@ -119,9 +121,9 @@ def deadlock(record: RunRecord) -> Iterator[Verdict]:
 
 
 def baseline(record: RunRecord) -> Iterator[Verdict]:
-    """Without faults, seed 0 has a crash, a storm or a deadlock.
+    """Even without faults, seed 0 has a crash, a message storm or a deadlock.
 
-    Run that seed without the trial's faults.
+    Run seed 0 without the trial's faults, and fix that first.
     """
     if not (record.faults and record.is_recovery_checked and _is_clean(record)):
         return
@@ -151,9 +153,9 @@ def _task_errors(record: RunRecord) -> false_passes.TaskErrors:
 
 
 def dead_tasks(record: RunRecord) -> Iterator[Verdict]:
-    """An asyncio task died on every node, of an error that no fault explains.
+    """On every node, an asyncio task ended with an error that no fault explains.
 
-    Fix it, or name the error's own class in ``expected_errors``.
+    Fix the error. If it is intended, name its exact class in ``expected_errors``.
     """
     cluster = record.cluster
     errors = _task_errors(record)
@@ -166,9 +168,10 @@ def dead_tasks(record: RunRecord) -> Iterator[Verdict]:
 
 
 def own_state(record: RunRecord) -> Iterator[Verdict]:
-    """A class attribute changed, which all nodes share.
+    """A node changed a class attribute, which all nodes share.
 
-    Set it on ``self``. Module-level variables are shared too, and are not detected.
+    Set the attribute on ``self`` instead. Module-level variables are shared too, but a
+    change to them is not detected.
     """
     yield from false_passes.shared_state(record.protocol, record.class_state)
 

@@ -55,9 +55,10 @@ class SeedsRecord(NamedTuple):
 
 
 def some_calls(record: SeedsRecord) -> str:
-    """A dictionary workload made no call in any seed.
+    """The workload is a dictionary, and it made no call in any seed.
 
-    Raise ``rate_hz`` or ``lasts_s``. For no calls, pass a client that yields nothing.
+    Raise ``rate_hz`` or ``lasts_s``. If you want a trial without calls, pass a client
+    that yields nothing.
     """
     if record.runs and record.trial.calls and not record.attempts:
         return "The workload made no call: raise rate_hz or lasts_s."
@@ -65,9 +66,10 @@ def some_calls(record: SeedsRecord) -> str:
 
 
 def shared_keys(record: SeedsRecord) -> str:
-    """No key was both written and read in any seed.
+    """In no seed was the same key both written and read.
 
-    Draw fewer keys, and let ``key`` return the key without the value.
+    Draw the keys from a smaller set. Check that your ``key`` function returns only the
+    key, without the value.
     """
     checked = [run.keys_read for run in record.runs if run.keys_read]
     if checked and not any(map(all, checked)):
@@ -76,7 +78,7 @@ def shared_keys(record: SeedsRecord) -> str:
 
 
 def working_methods(record: SeedsRecord) -> str:
-    """A method succeeded in no seed.
+    """One of the methods never succeeded, in any seed.
 
     Read the errors in ``trial.play(seed).history``.
     """
@@ -86,7 +88,7 @@ def working_methods(record: SeedsRecord) -> str:
 def aims_hit(record: SeedsRecord) -> str:
     """An ``Aim`` had no effect in any seed.
 
-    Compare its trigger with the coverage.
+    Compare its trigger with the report's coverage, which lists what did occur.
     """
     for name, runs in record.reached.get("aims", {}).items():
         if not runs:
@@ -98,9 +100,10 @@ def aims_hit(record: SeedsRecord) -> str:
 
 
 def enough_successes(record: SeedsRecord) -> str:
-    """Under 10% of the calls, divided by the nodes, succeeded, even after the faults.
+    """Too few calls succeeded, even after the faults had ended.
 
-    Read the errors, or lower ``rate_hz``.
+    Read the errors, or lower ``rate_hz``. The minimum is 10% of the calls divided by
+    the number of nodes, such as 2% with five nodes.
     """
     calls = record.operations
     min_share = MIN_SUCCESS_SHARE / record.trial.nodes
@@ -114,9 +117,10 @@ def enough_successes(record: SeedsRecord) -> str:
 
 
 def enough_kills(record: SeedsRecord) -> str:
-    """A trial that asks for crashes killed no node in ten seeds, or spared a server.
+    """The trial asks for crashes, but it killed no node in ten or more seeds.
 
-    Run more seeds, or put kills into the ``plan``.
+    Run more seeds, or put kills into the ``plan``. If the nodes are external servers,
+    each of them must be killed at least once.
     """
     trial = record.trial
     killed = {node for run in record.runs for node in run.exposure.killed}
@@ -137,7 +141,7 @@ def _min_killed(trial: Definition, seeds: int) -> int:
 
 
 def readable_keys(record: SeedsRecord) -> str:
-    """One written key could be read in no seed, unlike the others.
+    """One key was written but never read successfully, while other keys were.
 
     Look for a read that hangs or is refused for that key.
     """

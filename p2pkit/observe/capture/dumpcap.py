@@ -63,7 +63,7 @@ class DumpcapRecording:
         if executable is None:
             reason = "dumpcap is not installed: install the package wireshark-common"
             raise CaptureError(reason)
-        with os_errors_as(CaptureError, "dumpcap refused"):
+        with os_errors_as(CaptureError, "cannot capture with dumpcap"):
             require_enabled("dumpcap")
         self._path = path
         self._mark_to = mark_to
