@@ -178,7 +178,7 @@ def _warn_if_seeds_agree(cells: list[Cell], done: dict[int, Rows]) -> None:
         _log.warning("all seeds gave the same results: does the function use seed?")
     elif suspects:
         _log.warning(
-            "all seeds gave the same results as %s, so their intervals have no width: "
+            "changing only the seed of %s gave the same results each time: "
             "does the seed vary what is measured there?",
             describe(cells[suspects[0]]),
         )

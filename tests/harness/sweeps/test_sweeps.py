@@ -561,4 +561,4 @@ def test_warns_of_a_combination_that_the_seeds_did_not_change(caplog):
     assert not caplog.text
 
     sweep(run, {"kind": ["varied", "stuck"]}, 2)
-    assert "same results as kind='stuck'" in caplog.text
+    assert "only the seed of kind='stuck'" in caplog.text
