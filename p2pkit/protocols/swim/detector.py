@@ -15,7 +15,12 @@ from typing import TYPE_CHECKING
 
 from p2pkit.core import Message, Timer
 from p2pkit.protocols.swim.members import Member, State
-from p2pkit.protocols.swim.messages import IndirectPing, ProbeFailed, Suspect
+from p2pkit.protocols.swim.messages import (
+    IndirectPing,
+    ProbeFailed,
+    Suspect,
+    probe_timeout_s,
+)
 
 if TYPE_CHECKING:
     from p2pkit.protocols.swim.node import Swim
@@ -99,7 +104,7 @@ class Detector:
         if config.buddy and member.state is State.SUSPECT:
             messages.append(Suspect(member.incarnation, member.name, node.name))
         node.gossip.send(member.address, *messages)
-        timeout_s = node.health.scale(config.answer_s)
+        timeout_s = node.health.scale(probe_timeout_s(config))
         self._set_timer("timeout", timeout_s, lambda: self._probe_indirectly(probe))
         return probe
 

@@ -166,7 +166,8 @@ class SwimConfig(Settings, frozen=True, kw_only=True):
         it. A member is admitted only if all are compatible. For the upper layer serf
         has 2, 5, 5, and plain memberlist users such as alertmanager 0, 0, 0.
     probe_s, answer_s : float
-        Protocol period, and the timeout of a direct probe (LAN 1 s, 0.5 s).
+        Protocol period, and the timeout of a direct probe (LAN 1 s, 0.5 s). If the
+        timeout is not shorter than the period, a probe waits for half of the period.
     helpers : int
         Members asked for an indirect probe, the paper's k (LAN 3).
     round_robin : bool
@@ -256,6 +257,13 @@ class SwimConfig(Settings, frozen=True, kw_only=True):
     def local(cls, **changes: Any) -> Self:
         """Return memberlist's settings for one machine, with `changes`."""
         return cls.of(**(LOCAL | changes))
+
+
+def probe_timeout_s(config: SwimConfig) -> float:
+    """Return a probe's timeout, which leaves time in its period for indirect probes."""
+    if config.answer_s < config.probe_s:
+        return config.answer_s
+    return config.probe_s / 2
 
 
 WAN: dict[str, Any] = {

@@ -134,8 +134,9 @@ class Pings:
             self.forget(seq)
 
         node.gossip.send(asked.target, self.ping(seq, asked.node))
-        node.ctx.after(config.answer_s * NACK_FRACTION, on_timeout)
-        node.ctx.after(config.answer_s, on_end)
+        timeout_s = m.probe_timeout_s(config)
+        node.ctx.after(timeout_s * NACK_FRACTION, on_timeout)
+        node.ctx.after(timeout_s, on_end)
 
     def _pending(self, sender: Address, seq: int) -> PendingPing:
         pending = self.waiting.get(seq)

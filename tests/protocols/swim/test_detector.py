@@ -43,6 +43,17 @@ def test_an_answered_probe_raises_no_suspicion():
     assert one.take_sent(m.IndirectPing) == []
 
 
+@pytest.mark.parametrize("probe_s", [0.05, 0.3, 0.49, 0.5, 0.51, 2.0])
+def test_every_period_has_time_for_indirect_probes(probe_s):
+    member = started_member("m1", "m2", "m3", "m4", "m5", probe_s=probe_s)
+    _, ping = first_probe(member)
+
+    member.until(lambda: member.state(ping.node) == "suspect")
+
+    asked = member.take_sent(m.IndirectPing)
+    assert [request.node for _, request in asked] == [ping.node] * 3
+
+
 def test_indirect_probes_precede_suspicion():
     one = started_member("m1", "m2", "m3", "m4", "m5")
     to, ping = first_probe(one)
