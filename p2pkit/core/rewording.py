@@ -151,7 +151,7 @@ NEW_WORDING = {
     "coordinate of other dimensions": "coordinate with the wrong dimensions",
     "coordinate below ground": "coordinate height not positive",
     "coordinate too far out": "coordinate too far from the origin",
-    # Rejection reasons: NAT traversal, case studies and labs
+    # Rejection reasons: NAT traversal, systems and labs
     "message out of place": "unexpected traversal message",
     "broken frame": "malformed frame",
     "another torrent": "unknown infohash",

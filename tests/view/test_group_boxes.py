@@ -1,5 +1,6 @@
 """A group's box encloses no node from outside the group."""
 
+from itertools import combinations
 from xml.etree import ElementTree
 
 import pytest
@@ -8,6 +9,7 @@ from p2pkit import Cluster, watch
 from p2pkit.core import Protocol
 from p2pkit.core.description import Description, Drawing, Look
 from p2pkit.protocols import Kademlia, Storage
+from p2pkit.systems.boinc.volunteers import Project
 from p2pkit.view import still
 
 ENCLOSED = """(view) => {
@@ -48,6 +50,15 @@ def in_a_row(row):
     return Cluster(Row, len(row), carrier="virtual", seed=7).wait_ready()
 
 
+def boxes_of(svg):
+    """Yield the left, top, right and bottom of each box of a still."""
+    for box in svg.iterfind(".//{*}rect[@fill-opacity='0.1']"):
+        left, top, width, height = (
+            float(box.get(name)) for name in ("x", "y", "width", "height")
+        )
+        yield left, top, left + width, top + height
+
+
 def enclosed(picture):
     """Return the names of the nodes in each box of a still."""
     svg = ElementTree.fromstring(picture.svg())
@@ -56,14 +67,11 @@ def enclosed(picture):
         for circle in svg.iterfind(".//{*}circle[{*}title]")
     }
     boxes = []
-    for box in svg.iterfind(".//{*}rect[@fill-opacity='0.1']"):
-        left, top, wide, high = (
-            float(box.get(name)) for name in ("x", "y", "width", "height")
-        )
+    for left, top, right, bottom in boxes_of(svg):
         inside = [
             name
             for name, (x, y) in points.items()
-            if left < x < left + wide and top < y < top + high
+            if left < x < right and top < y < bottom
         ]
         boxes.append(sorted(inside))
     return boxes
@@ -73,6 +81,16 @@ def enclosed(picture):
 def test_a_still_splits_or_omits_a_box_that_would_enclose_others(row, boxes):
     with in_a_row(row) as cluster:
         assert enclosed(still(cluster)) == boxes
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("hosts", [3, 8, 15, 30])
+def test_the_boxes_of_a_group_do_not_overlap(hosts):
+    with Project(hosts, carrier="virtual", seed=7) as project:
+        svg = ElementTree.fromstring(still(project.cluster, layout="radial").svg())
+
+    for a, b in combinations(boxes_of(svg), 2):
+        assert a[2] <= b[0] or b[2] <= a[0] or a[3] <= b[1] or b[3] <= a[1]
 
 
 @pytest.mark.slow

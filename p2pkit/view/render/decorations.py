@@ -105,6 +105,7 @@ def _group_boxes(
     """Return boxes around all members and none of the others; none if that fails.
 
     If one box will not do, the group is cut at the widest gaps along its longer side.
+    The boxes must not overlap, or they would look like different groups.
     """
     left, top, right, bottom = _bounds(members, 0)
     axis = 0 if right - left >= bottom - top else 1
@@ -114,7 +115,8 @@ def _group_boxes(
         ends = [0, *sorted(gaps[:cuts]), len(row)]
         for margin in (GROUP_MARGIN, TIGHT_GROUP_MARGIN):
             boxes = [_bounds(row[i:j], radius + margin) for i, j in pairwise(ends)]
-            if not any(_encloses(bounds, others) for bounds in boxes):
+            is_apart = all(a[axis + 2] <= b[axis] for a, b in pairwise(boxes))
+            if is_apart and not any(_encloses(bounds, others) for bounds in boxes):
                 return boxes
     return []
 

@@ -40,6 +40,7 @@ export function paintGroups(tools, looks) {
 
 // Boxes around all members and none of the others; none if that fails.
 // If one box will not do, the group is cut at the widest gaps along its longer side.
+// The boxes must not overlap, or they would look like different groups.
 function groupBoxes(members, others, margins) {
   const [left, top, right, bottom] = bounds(members, [0, 0]), axis = right - left >= bottom - top ? 0 : 1;
   const row = [...members].sort((a, b) => a.at[axis] - b.at[axis]);
@@ -49,7 +50,8 @@ function groupBoxes(members, others, margins) {
     const starts = [0, ...gaps.slice(0, cuts).sort((i, j) => i - j)];
     for (const margin of margins) {
       const boxes = starts.map((start, i) => bounds(row.slice(start, starts[i + 1]), margin));
-      if (!boxes.some((box) => encloses(box, others))) return boxes;
+      const isApart = boxes.slice(1).every((box, i) => boxes[i][axis + 2] <= box[axis]);
+      if (isApart && !boxes.some((box) => encloses(box, others))) return boxes;
     }
   }
   return [];
