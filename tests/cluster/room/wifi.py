@@ -23,6 +23,9 @@ ROOM_PORT = 7070
 RELAY_PORT = 7071
 PROBE_PORT = 7072
 
+BRIDGE_MAC = "02:00:00:00:00:01"
+"""A bridge otherwise changes its MAC as ports arrive, which outdates ARP caches."""
+
 ROUND_TRIP_S = 0.040
 """Between a laptop and the lecturer; half of it in each direction."""
 
@@ -75,7 +78,7 @@ class Wifi:
         self.hosts: dict[str, str] = {}
         self.lecturer = stack.enter_context(Machine.start(OUTER, folder / "lecturer"))
         self._outer = self.lecturer.enter
-        run_script(self._outer, "ip link add br0 type bridge")
+        run_script(self._outer, f"ip link add br0 address {BRIDGE_MAC} type bridge")
         self._configure(self._outer, "br0", LECTURER_HOST)
         self.lecturer.run(answer_probes)
         self.address = self.listen
