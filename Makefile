@@ -54,7 +54,7 @@ help:
 	@echo "make lab          JupyterLab with the lectures and labs (ARGS=--no-browser is passed on)"
 	@echo "make smoke        the core, the drivers and the manual's examples, in seconds"
 	@echo "make quick        the part of make test that needs no cluster of processes or browser"
-	@echo "make test         ruff and the fast tests of every package: under 5 minutes on two cores"
+	@echo "make test         ruff and the fast tests of every package: about 7 minutes on two cores"
 	@echo "make test-all     the rest: mypy, the tests marked slow, and make course"
 	@echo "make course       the lectures and lab notebooks that make test leaves out"
 	@echo "make thorough     large sizes and more seeds, before a release"
