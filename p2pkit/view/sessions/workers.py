@@ -5,6 +5,7 @@ Rerunning a cell leaves its earlier view open, so an idle view has no thread of 
 
 from __future__ import annotations
 
+import atexit
 import logging
 import threading
 from collections import deque
@@ -197,8 +198,27 @@ class _JobQueue:
             job()
 
 
+class _ViewThread(threading.Thread):
+    """A daemon thread that `_end_threads` waits for."""
+
+
+@atexit.register
+def _end_threads() -> None:
+    """End all sessions at exit, and wait for their threads.
+
+    Python ends a daemon thread wherever it is, and inside numpy's C++ code, as during
+    a layout, that aborts the process.
+    """
+    for group in list(_pumped_together.values()):
+        for threads in list(group):
+            threads.stop()
+    for thread in threading.enumerate():
+        if isinstance(thread, _ViewThread) and thread.is_alive():
+            _join(thread)
+
+
 def _start(name: str, target: Callable[[], None]) -> threading.Thread:
-    thread = threading.Thread(target=target, name=name, daemon=True)
+    thread = _ViewThread(target=target, name=name, daemon=True)
     thread.start()
     return thread
 
