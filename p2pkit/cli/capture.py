@@ -8,8 +8,9 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
+from p2pkit.cli._arguments import arguments
 from p2pkit.cli.guard import say
-from p2pkit.cli.node import arguments, find_method, to_json
+from p2pkit.cli.node import find_method, to_json
 from p2pkit.cluster import Cluster
 from p2pkit.cluster.packets.capture import DEFAULT_LIMIT_BYTES
 from p2pkit.core import LocalProtocolError
@@ -42,7 +43,7 @@ def capture_cluster(
     args: tuple[Any, ...] = ()
     if verb is not None:
         find_method(name, kind, verb)  # a typo fails before any node starts
-        args, _ = arguments(kind, verb, texts)
+        args = arguments(kind, verb, texts).values
     path = out or Path(f"{name}.pcapng")
     require_free_path(path, overwrite=overwrite)  # before all nodes are started
     # Start some nodes first, so that the capture shows the others joining. A fixed

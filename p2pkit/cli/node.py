@@ -20,8 +20,9 @@ from typing import TYPE_CHECKING, Any, get_args, get_origin, get_type_hints
 
 import msgspec
 
+from p2pkit.cli._arguments import NO_ARGUMENTS, Arguments, arguments, text_for_bytes
 from p2pkit.cli.guard import say, warn
-from p2pkit.cluster.backends.arguments import Method, Mismatch, alternatives, type_hint
+from p2pkit.cluster.backends.arguments import Method, type_hint
 from p2pkit.core import (
     Address,
     Contact,
@@ -53,11 +54,6 @@ if TYPE_CHECKING:
 ANY_PORT: Address = ("127.0.0.1", 0)
 NAME = "n00"
 MAX_SHARED_BYTES = 256 << 20
-
-Arguments = tuple[tuple[Any, ...], tuple[Mismatch, ...]]
-"""The values for a call, and how they differ from the method's annotations."""
-
-NO_ARGUMENTS: Arguments = (), ()
 
 
 @dataclass(frozen=True)
@@ -279,8 +275,8 @@ class _SingleNode:
 
     async def call(self, verb: str, timeout_s: float, arguments: Arguments) -> Any:
         """Call a public method, and return its result."""
-        args, mismatches = arguments
-        operation = self._population.do("call", NAME, verb, args, {}, mismatches)
+        call = verb, arguments.values, {}, arguments.mismatches
+        operation = self._population.do("call", NAME, *call)
         return await self.network.run(operation, timeout_s)
 
 
@@ -343,7 +339,7 @@ def run_call(
     # Parse the arguments first, so that a typo fails without network traffic.
     method = find_method(plan.protocol, plan.protocol_class, verb)
     bound = arguments(plan.protocol_class, verb, texts)
-    addresses = [arg for arg in bound[0] if isinstance(arg, tuple)]
+    addresses = [arg for arg in bound.values if isinstance(arg, tuple)]
     for address in addresses:
         require_loopback(address, outside=plan.outside)
     is_default = plan.listen == ANY_PORT and not plan.bootstrap
@@ -352,11 +348,17 @@ def run_call(
     shown = " ".join([verb, *texts])
     try:
         result = run_loop(lambda: _call(plan, verb, bound, timeout_s, stay_s))
-    except (PeerUnreachable, RequestTimeout) as error:
-        if plan.bootstrap or addresses:
-            raise
-        reason = f"{shown}: no peer could be queried; {_join_hint(plan)}"
-        raise P2PError(reason) from error
+    except P2PError as error:
+        is_unanswered = isinstance(error, PeerUnreachable | RequestTimeout)
+        if is_unanswered and not (plan.bootstrap or addresses):
+            reason = f"{shown}: no peer could be queried; {_join_hint(plan)}"
+            raise P2PError(reason) from error
+        for note in bound.notes:
+            warn(note)
+        raise
+    if not result:
+        for note in text_for_bytes(plan.protocol_class, verb, bound):
+            warn(note)
     if result is None:
         hint = _return_type(method)
         result_type = get_args(hint)[0] if get_origin(hint) is Operation else hint
@@ -466,7 +468,7 @@ def _can_leave(kind: type[Any]) -> bool:
     return returns_operation(kind.leave)
 
 
-# Values: parsing command-line arguments, and printing results as JSON.
+# Values: parsing settings, and printing results as JSON.
 #
 # Keys and ids are hexadecimal in both directions; printable bytes are shown as text.
 
@@ -545,98 +547,6 @@ def _is_address(value: Any) -> bool:
         case tuple((str(host), port)) if type(port) is int:
             return "." in host or ":" in host
     return False
-
-
-def arguments(kind: type[Any], verb: str, texts: Sequence[str]) -> Arguments:
-    """Return a method's arguments from strings, converted as a cluster converts them.
-
-    Raises `LocalProtocolError` if there are too few or too many, or one is malformed.
-    """
-    method = _typed_method(kind, verb)
-    values: list[Any] = list(texts)
-    parameters = [x for x in method.parameters if x.kind < x.KEYWORD_ONLY]
-    parameters += [x for x in parameters if x.kind is x.VAR_POSITIONAL] * len(texts)
-    for index, parameter in enumerate(parameters[: len(texts)]):
-        try:
-            values[index] = _literal(alternatives(parameter.annotation), texts[index])
-        except (ValueError, LocalProtocolError) as error:
-            reason = f"{texts[index]!r} is no {parameter.name}: {error}"
-            raise LocalProtocolError(reason) from error
-    try:
-        args, _, mismatches = method.bind(tuple(values), {}, lambda _: None)
-    except TypeError as error:
-        raise LocalProtocolError(str(error)) from None
-    return args, mismatches
-
-
-def _typed_method(kind: Any, verb: str) -> Method:
-    """Return a method's parameters; without annotations, those that it overrides."""
-
-    def is_typed(method: Method) -> bool:
-        return any(parameter.annotation is not Any for parameter in method.parameters)
-
-    from p2pkit.cluster.control.calls import method_of
-
-    own = method_of(kind, verb)
-    bases = *kind.__mro__, getattr(kind, "_signatures", object)
-    methods = (method_of(base, verb) for base in bases if is_public_method(base, verb))
-    alike = (x for x in methods if len(x.parameters) == len(own.parameters))
-    return next(filter(is_typed, alike), own)
-
-
-def _literal(choices: Sequence[Any], text: str) -> Any:
-    """Return what a caller in Python would write; for bytes and addresses, the text.
-
-    The members of a union are tried in turn, those that accept any text last.
-    """
-    if bytes in choices and text.startswith("hex:"):
-        return bytes.fromhex(text.removeprefix("hex:"))
-    if choices[0] is bytes:
-        return text
-    parsers: dict[Any, Callable[[str], Any]] = {
-        Id: _parse_key,
-        int: _parse_key if Id in choices else _parse_int,  # a short key is a typo
-        Contact: _parse_contact,
-        float: float,
-        bool: _parse_bool,
-    }
-    errors: list[str] = []
-    for kind, parse in parsers.items():
-        if kind in choices:
-            try:
-                return parse(text)
-            except (ValueError, LocalProtocolError) as error:
-                errors.append(str(error))
-    if errors and all(kind in (*parsers, type(None)) for kind in choices):
-        raise ValueError("; or ".join(dict.fromkeys(errors)))
-    return text
-
-
-def _parse_int(text: str) -> int:
-    return _parse_key(text) if len(text) == 40 else int(text, 0)
-
-
-def _parse_bool(text: str) -> bool:
-    if text.lower() not in ("true", "false"):
-        reason = "write true or false"
-        raise ValueError(reason)
-    return text.lower() == "true"
-
-
-def _parse_key(text: str) -> Id:
-    digits = text.removeprefix("0x")
-    if len(digits) != 40:
-        reason = f"a key or id must have 40 hexadecimal digits, not {len(digits)}"
-        raise ValueError(reason)
-    return Id.parse(digits)
-
-
-def _parse_contact(text: str) -> Contact:
-    digits, separator, address = text.partition("@")
-    if not separator:
-        reason = "a contact is written ID@HOST:PORT, its id as 40 hexadecimal digits"
-        raise ValueError(reason)
-    return Contact(_parse_key(digits), parse_address(address))
 
 
 def settings(kind: type[Any], pairs: Sequence[str]) -> Any:

@@ -38,6 +38,16 @@ class Own(Mixin, Protocol):
 
     async def refuse(self):
         raise P2PError("not today")
+
+    def store(self, key: bytes):
+        return len(key)
+
+    def fetch(self, key):
+        return None
+
+class Spelling(Own):
+    async def double(self, number):
+        return number.upper()
 """
 
 
@@ -62,6 +72,24 @@ def test_an_error_in_a_method_is_one_line(own, p2pkit):
     assert (crashed.returncode, crashed.stderr.count("\n")) == (1, 1)
     assert "KeyError: 'ann', in peek at line" in crashed.stderr
     assert p2pkit("call", own, "refuse").stderr == "p2pkit: not today\n"
+
+
+def test_a_failed_override_learns_how_to_get_the_text(own, p2pkit):
+    spelling = own.replace(":Own", ":Spelling")
+    crashed = p2pkit("call", spelling, "double", "21")
+
+    assert crashed.returncode == 1
+    assert "got 21, as the method that it overrides" in crashed.stderr
+    assert "annotate that parameter with str" in crashed.stderr
+    done = p2pkit("call", spelling, "double", "six")
+    assert (done.stdout, done.stderr) == ('"SIX"\n', "")
+
+
+def test_an_empty_result_names_a_method_that_takes_bytes_instead(own, p2pkit):
+    done = p2pkit("call", own, "fetch", "song")
+
+    assert (done.returncode, done.stdout) == (0, "null\n")
+    assert "fetch got key as text, but store takes it as bytes" in done.stderr
 
 
 def start_two(protocol, start_node, p2pkit):

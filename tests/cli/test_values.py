@@ -2,7 +2,7 @@ import json
 
 import pytest
 
-from p2pkit.cli.node import arguments as bound
+from p2pkit.cli._arguments import arguments as bound
 from p2pkit.cli.node import event_line, settings, to_json
 from p2pkit.core import (
     Address,
@@ -99,6 +99,41 @@ def test_each_member_of_a_union_is_tried(verb, text, expected):
     (value,) = arguments(verb, [text])
 
     assert (value, type(value)) == (expected, type(expected))
+
+
+class Board:
+    def post(self, text: bytes, copies: int): ...
+
+    def pin(self, text): ...
+
+    def route(self, peer: Address, data: bytes): ...
+
+    def relay(self, peer: tuple[str | int, ...]): ...
+
+
+class Overriding(Board):
+    def post(self, text, copies=1): ...
+
+    def route(self, to, payload): ...
+
+
+@pytest.mark.parametrize(
+    ("kind", "words", "expected"),
+    [
+        (Board, "post hello 2", (b"hello", 2)),
+        (Board, "pin 7", ("7",)),
+        (Board, "relay 127.0.0.1:80", (("127.0.0.1", 80),)),
+        (Overriding, "route 127.0.0.1:80 hello", (("127.0.0.1", 80), b"hello")),
+        (Overriding, "route ann hex:zz", ("ann", "hex:zz")),
+        (Overriding, "post hello", ("hello",)),  # as `pin` takes it
+        (Overriding, "post hello 2", ("hello", 2)),
+        (Overriding, "post hello many", ("hello", "many")),
+    ],
+)
+def test_the_called_method_decides_the_types(kind, words, expected):
+    verb, *texts = words.split()
+
+    assert bound(kind, verb, texts).values == expected
 
 
 def test_settings_are_read_as_json_or_text():

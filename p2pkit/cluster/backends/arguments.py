@@ -112,6 +112,13 @@ class Method:
         self._warned: set[str] = set()
         self._keeps_text: set[str] = set()
 
+    @classmethod
+    def of(cls, protocol_class: type[Any], verb: str) -> "Method":
+        """Return the parameters of a class's method, which may be a static one."""
+        declared = inspect.getattr_static(protocol_class, verb)
+        has_self = not isinstance(declared, (staticmethod, classmethod))
+        return cls(getattr(protocol_class, verb), has_self)
+
     def keep_text_like(self, others: Iterable[Any]) -> None:
         """Do not encode text for a parameter that another method leaves unannotated.
 
@@ -165,6 +172,16 @@ class Method:
         kwargs = {name: named[name] for name in kwargs}
         return bound.args[: len(args)], kwargs, tuple(mismatches)
 
+    def convert(self, parameter: inspect.Parameter, value: Any) -> Any:
+        """Return one value as a parameter's type, or raise `InvalidArgument`."""
+        keeps_text = parameter.name in self._keeps_text
+        converter = _Converter(lambda _: None, self._is_strict, keeps_text)
+        try:
+            return converter.convert(parameter.annotation, value)
+        except _WrongValue as wrong:
+            reason = self._complaint(parameter.name, value, *wrong.args)
+            raise InvalidArgument(reason) from None
+
     def positional(self, args: tuple[Any, ...], kwargs: Any) -> tuple[Any, ...]:
         """Return the arguments that a history shows: all that can be positional.
 
@@ -183,11 +200,14 @@ class Method:
         bound.apply_defaults()
         return bound.args[:count]
 
-    def _mismatch(self, name: str, value: Any, hint: Any, item: Any) -> Mismatch:
-        """Raise `InvalidArgument`, or warn once if the method may accept the value."""
+    def _complaint(self, name: str, value: Any, hint: Any, item: Any) -> str:
         where = name if item is value else f"each item of {name}"
         expected = " or ".join(map(_describe, alternatives(hint)))
-        reason = f"{self.name}: {where} must be {expected}, not {brief(item)}"
+        return f"{where} must be {expected}, not {brief(item)}"
+
+    def _mismatch(self, name: str, value: Any, hint: Any, item: Any) -> Mismatch:
+        """Raise `InvalidArgument`, or warn once if the method may accept the value."""
+        reason = f"{self.name}: {self._complaint(name, value, hint, item)}"
         is_peer = Address in alternatives(hint) or Contact in alternatives(hint)
         names_a_node = isinstance(item, str | int) or hasattr(item, "_record")
         if self._is_strict or (is_peer and names_a_node):

@@ -1,6 +1,5 @@
 """Calls of a node's methods: finding the method, and making many at once."""
 
-import inspect
 import threading
 from collections import deque
 from collections.abc import Callable, Iterable, Sized
@@ -39,9 +38,7 @@ def require_method(protocol_class: type[Any], verb: str) -> None:
 def method_of(protocol_class: type[Any], verb: str) -> Method:
     """Return the parameters of a public method, or raise `UnknownVerb`."""
     require_method(protocol_class, verb)
-    declared = inspect.getattr_static(protocol_class, verb)
-    has_self = not isinstance(declared, (staticmethod, classmethod))
-    method = Method(getattr(protocol_class, verb), has_self)
+    method = Method.of(protocol_class, verb)
     verbs = public_methods(protocol_class)
     method.keep_text_like(getattr(protocol_class, name) for name in verbs)
     return method

@@ -10,7 +10,7 @@ import numpy as np
 import pytest
 
 from p2pkit import Cluster
-from p2pkit.cli.node import arguments
+from p2pkit.cli._arguments import arguments
 from p2pkit.cluster.control.calls import method_of
 from p2pkit.core import (
     Address,
@@ -171,7 +171,7 @@ def test_rejects_a_topic_that_peers_would_reject():
 
 
 def test_command_line_checks_the_parsed_values():
-    assert arguments(Kademlia, "put", ["123"]) == ((b"123",), ())
+    assert arguments(Kademlia, "put", ["123"])[:2] == ((b"123",), ())
     assert arguments(Student, "unresolved", [*"abc"])[0] == ("a", "b", b"c")
     with pytest.raises(LocalProtocolError, match="peer must be a Neighbor"):
         arguments(BitTorrent, "ban", ["n01"])
