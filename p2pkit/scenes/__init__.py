@@ -5,7 +5,8 @@
 - One operation: ``joined_log``, ``membership``, ``broadcasts``, ``background``,
   ``following``.
 - Its steps: ``lookup_steps``, ``narration``, ``steps``, ``packets``.
-- What its picture says: ``story``, ``story_builder``, ``path_story``, ``story_text``.
+- What its picture says: ``story``, ``story_builder``, ``hops``, ``path_story``,
+  ``story_text``.
 - What calls cost on the wire: ``cost``, ``cost_packets``.
 - The cell that repeats a run: ``as_python``.
 """

@@ -39,7 +39,7 @@ class StoryMessage(Struct, kw_only=True, gc=False):
     role: Role = "other"
     part: str = UNCLASSIFIED  # what its payload was spent on
     parent: int = 0  # the earlier forward message that led to it; 0 for the call
-    hop: int = 0  # the different nodes on its chain of causes, besides the first
+    hop: int = 0  # how often it was passed on since the call; see ``hops.py``
     is_forward: bool = False
     is_first: bool = False  # the first forward message to arrive at its target
     leads: bool = False  # it is on the way from the call to the first finder

@@ -18,6 +18,7 @@ from p2pkit.core.driver import VIA_TIMER
 from p2pkit.observe.capture.encapsulation import FRAMING, PAYLOAD
 from p2pkit.protocols.registry import find_description
 from p2pkit.scenes.attack_messages import mark_attack
+from p2pkit.scenes.hops import places_of
 from p2pkit.scenes.joined_log import LoggedMessage, cause_of
 from p2pkit.scenes.lookup_steps import match_steps
 from p2pkit.scenes.membership import Membership
@@ -136,8 +137,10 @@ class StoryBuilder:
             story.shape = "spreads"
         elif story.key is not None and not self._broadcasts.kinds:
             story.shape = "lookup"
+        elif is_passed_along(story.messages):
+            story.shape = "passed"
         elif self._broadcasts.kinds or len({sent.kind for sent in story.forward}) == 1:
-            story.shape = "passed" if is_passed_along(story.messages) else "spreads"
+            story.shape = "spreads"
 
     def _cause_of(self, message: LoggedMessage) -> StoryMessage | None:
         parent = self._members.parents[message]
@@ -151,31 +154,11 @@ class StoryBuilder:
         return sorted(arrived, key=lambda sent: (sent.arrived_s, sent not in firsts))
 
     def _mark_forward(self) -> None:
-        """Count each message's hops, and decide whether it travels forward or back.
-
-        A reply always travels back. So does a message to a node on its chain of causes,
-        or to the node that first reached its sender, unless an earlier message has
-        traveled forward over the same link.
-        """
-        reached_from = {self.story.origin: ""}
-        for message in self._by_arrival():
-            reached_from.setdefault(message.target, message.source)
-        bits: dict[str, int] = {}
-        chains: dict[LoggedMessage | None, int] = {}  # their nodes, as bits
-        outward = set[tuple[str, str]]()
+        """Count each message's hops, and decide whether it travels forward or back."""
+        places = places_of(self._members.parents, self.story.origin)
         for message, story_message in self.told.items():
-            link = message.source, message.target
-            source, target = (bits.setdefault(name, 1 << len(bits)) for name in link)
-            before = chains.get(self._members.parents[message], 0) | source
-            chains[message] = before | target
-            story_message.hop = chains[message].bit_count() - 1
-            is_known = before & target or reached_from.get(link[0]) == link[1]
-            story_message.is_forward = not message.sent.is_reply and (
-                link in outward or not is_known
-            )
-            if story_message.is_forward:
-                outward.add(link)
-            else:
+            story_message.hop, story_message.is_forward = places[message]
+            if not story_message.is_forward:
                 self._returns.add(message)
         if kinds := self._broadcasts.kinds or self._requests:
             self.story.route = "requests" if self._requests else "copies"
@@ -207,7 +190,7 @@ class StoryBuilder:
                     cause.number if cause.is_forward else cause.parent
                 )
             if self.is_copy(story_message):
-                # A copy is one hop beyond its sender's, even to an earlier node.
+                # A copy is one hop beyond its sender's, whichever round sends it.
                 parent = (
                     messages[story_message.parent - 1] if story_message.parent else None
                 )

@@ -1,8 +1,8 @@
 """Random programs that know their own messages, hops and losses.
 
 A program is a table of steps, which every node interprets. Each message names the call
-that it works for and the nodes on its chain of causes, and each node notes what it
-sends and receives. None of this uses the cause log.
+that it works for and counts its hops, and each node notes what it sends and receives.
+None of this uses the cause log.
 """
 
 import random
@@ -72,7 +72,10 @@ def generate(seed, nodes, blocks_of_call=3):
             block(depth - 1, inner, kind == "lock" and depth > 1),
         ]
 
-    return blocks, [block(depth, KINDS, 2) for depth in (blocks_of_call + 1, 3, 2)]
+    roots = [block(depth, KINDS, 2) for depth in (blocks_of_call + 1, 3, 2)]
+    # A class that only ever goes to nodes that were reached could be an answer.
+    blocks[roots[0]][:0] = [["send", [1], 0, 0], ["gather", [2, 3], 0, 0]]
+    return blocks, roots
 
 
 class ProgramConfig(Settings, frozen=True):
@@ -99,14 +102,14 @@ class Interpreter(Protocol):
         while True:
             async with self._lock:
                 await self.sleep(0.7 * self.config.pace)
-            await self._run("background", [self._index], block)
+            await self._run("background", [0], block)
             await self.sleep(3 * self.config.pace)
 
     def notes(self):
         return self._sent, self._received
 
     async def run(self, call, block):
-        await self._run(call, [self._index], block)
+        await self._run(call, [0], block)
 
     async def _run(self, call, chain, block):
         """Run a block, and return the chain of causes at its end."""
@@ -141,10 +144,13 @@ class Interpreter(Protocol):
 
         return start
 
-    def _stamp(self, call, chain, target):
+    def _stamp(self, call, chain, target, *, is_answer=False):
+        """Note a message; a chain is its count of hops, and the last hop's ends."""
         number = f"{call} {self._index}.{len(self._sent)};"
-        chain = list(dict.fromkeys([*chain, target]))
-        self._sent.append((call, number, self._index, target, len(chain) - 1))
+        hops, *link = chain
+        if not is_answer and link != [self._index, target]:  # else the same exchange
+            chain = [hops + 1, self._index, target]
+        self._sent.append((call, number, self._index, target, chain[0]))
         return call, number, chain
 
     async def _ask(self, call, chain, target, block, ends=None):
@@ -164,7 +170,7 @@ class Interpreter(Protocol):
 
     async def _answer(self, asker, question):
         chain = await self._run(question.call, question.chain, question.block)
-        return Answer(*self._stamp(question.call, chain, asker))
+        return Answer(*self._stamp(question.call, chain, asker, is_answer=True))
 
 
 class Witness(Interpreter):

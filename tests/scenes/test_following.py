@@ -294,7 +294,7 @@ class Echo(Protocol):
 
 
 @pytest.mark.parametrize("duplicate", [0, 0.5])
-def test_replies_and_duplicated_packets_count_as_messages_but_not_as_hops(duplicate):
+def test_each_stroke_of_a_rally_is_a_hop_and_duplicated_packets_add_none(duplicate):
     with Cluster(Echo, 2, carrier="virtual", seed=1) as cluster:
         cluster[0].link(cluster[1].address)
         cluster.link(latency=Constant(0.04), duplication=duplicate)
@@ -303,8 +303,8 @@ def test_replies_and_duplicated_packets_count_as_messages_but_not_as_hops(duplic
 
     sent = [one.source for one in window.flights if one.sent_s is not None]
     assert (len(sent) > 6) == bool(duplicate)
-    assert played["cost"]["messages"] == count(played, depth=1, ok=True) == len(sent)
-    assert count(played, role="back") == sent.count("n01")
+    assert played["cost"]["messages"] == count(played, ok=True) == len(sent)
+    assert {hop["depth"] for hop in played["hops"]} == {1, 2, 3, 4, 5, 6}
     assert played["cost"]["hops"] == 1
 
 

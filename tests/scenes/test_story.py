@@ -164,7 +164,7 @@ def test_nothing_is_wasted_unless_the_class_says_so():
     known = {part for part, size_bytes in story.cost.parts.items() if size_bytes}
     assert known == {"unclassified", "headers"}
     assert story.sentence == (
-        "n00's shout reached 4 of 4 others in 2 hops; 2 of 6 forwarded Shout messages "
+        "n00's shout reached 4 of 4 others in 2 hops; 6 of 10 Shout messages "
         "went to a node already reached; it returned nothing."
     )
 

@@ -3,9 +3,10 @@
 from collections import Counter, defaultdict
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from math import ceil, inf, sqrt
+from itertools import pairwise
+from math import ceil, dist, inf, sqrt
 
-from p2pkit.scenes.story import HopSummary, Story, StoryMessage
+from p2pkit.scenes.story import HopSummary, Story, StoryMessage, is_passed_along
 from p2pkit.view.model.picture import ROLE_COLORS
 from p2pkit.view.render.operation.sheet import (
     HEIGHT,
@@ -34,6 +35,9 @@ MAX_LANE_HOPS = 130
 MAX_LANES = 32
 MIN_PITCH_PX = 4.0
 
+MIN_STEP_PX = 40
+"""A single walker whose steps would be shorter is drawn in several rows."""
+
 MAX_ROWS = 18
 """Maximum rows of counts; with more hops, a row adds up several."""
 
@@ -58,7 +62,8 @@ def draw_by_hop(sheet: Sheet, names: Sequence[str]) -> None:
     """Draw a story among the live nodes with these names."""
     story = sheet.story
     forward = story.forward
-    layouts = [_draw_lanes, _draw_tree] if story.shape == "passed" else [_draw_tree]
+    is_walk = story.shape != "spreads" and is_passed_along(story.messages)
+    layouts = [_draw_winding, _draw_lanes, _draw_tree] if is_walk else [_draw_tree]
     if sum(not sent.is_answer for sent in forward) > MAX_MESSAGES or not any(
         draw(sheet) for draw in layouts
     ):
@@ -326,6 +331,49 @@ def _draw_bars(sheet: Sheet) -> None:
                     bar += text(x + width / 2, y + height / 2, count, 11, ON_LIGHT)
                 sheet.mark(copies[0], bar)
                 x += width + 1
+
+
+def _draw_winding(sheet: Sheet) -> bool:
+    """Draw a single long walk as one path that winds down; return whether it is one."""
+    forward = sheet.story.forward
+    left = 66
+    width = sheet.width - left - MARGIN
+    height = BOTTOM - TOP
+    is_single = sum(not message.parent for message in forward) == 1
+    if not is_single or len(forward) * MIN_STEP_PX <= width:
+        return False
+    count = len(forward) + 1
+    columns = ceil(sqrt(count * width / height))
+    rows = ceil(count / columns)
+    step = width / columns
+    lane = height / rows
+    radius = min(MAX_RADIUS, 0.33 * step, 0.33 * lane)
+    spots: list[Spot] = []
+    for hop, message in enumerate([None, *forward]):
+        row, column = divmod(hop, columns)
+        place = columns - 1 - column if row % 2 else column
+        x = left + (place + 0.5) * step
+        y = TOP + (row + 0.5) * lane
+        name = message.target if message else sheet.story.origin
+        spots.append(Spot(name, message, x, y, radius))
+        if place == 0 and row % ceil(14 / lane) == 0:
+            sheet.ground.append(note(MARGIN, y, f"hop {hop}", anchor="start"))
+    for message, (before, spot) in zip(forward, pairwise(spots), strict=True):
+        start = before.x, before.y
+        share = 1 - (radius + 1) / dist(start, (spot.x, spot.y))
+        end = (
+            before.x + share * (spot.x - before.x),
+            before.y + share * (spot.y - before.y),
+        )
+        sheet.link(
+            message, (before, spot), (start, start, start, end), has_tip=step > 20
+        )
+        if message.role == "lost":
+            middle = (before.x + spot.x) / 2, (before.y + spot.y) / 2
+            sheet.mark(message, symbol(*middle, 6, "lost"))
+    for spot in spots:
+        sheet.node(spot, room=0)
+    return True
 
 
 def _draw_lanes(sheet: Sheet) -> bool:
