@@ -13,6 +13,7 @@ from p2pkit.core.addresses import (
     parse_address,
     short,
 )
+from p2pkit.core.causes import as_maintenance, as_shared, present_cause, working_for
 from p2pkit.core.context import NO_TIMER as NO_TIMER  # internal
 from p2pkit.core.context import (
     BothContext,
@@ -136,12 +137,16 @@ __all__ = [
     "Targets",
     "Timer",
     "TransportError",
+    "as_maintenance",
+    "as_shared",
     "brief",
     "format_address",
     "message_id",
     "parse_address",
+    "present_cause",
     "require_payload",
     "short",
+    "working_for",
 ]  # fmt: skip
 
 if not TYPE_CHECKING:  # or type checkers would accept any name

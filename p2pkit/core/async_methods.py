@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, TypeVar
 from p2pkit.core import waiting
 from p2pkit.core.addresses import Address, Contact
 from p2pkit.core.call_sites import AWAITED, DISCARDED, KEPT, STORED, site_of
-from p2pkit.core.causes import share_timer
+from p2pkit.core.causes import share_timer, stated_of
 from p2pkit.core.errors import validate
 from p2pkit.core.message import Request
 from p2pkit.core.operations import Operation
@@ -94,11 +94,15 @@ class AsyncMethods:
             )
             raise TypeError(reason)
         call: AsyncCall[None] = self.__new_call("sleep")
-        cause = self._async_tasks.current.cause
+        task = self._async_tasks.current
+        cause = task.cause
         timer = self.ctx.after(delay_s, partial(call.finish, None))
         call.on_cancel = lambda _: timer.cancel()
         # A sleep that has lost its race in `first` wakes nothing.
-        share_timer(timer, lambda: [(cause, 0.0)] if call._callbacks else [])
+        share_timer(
+            timer,
+            lambda: [(cause, 0.0)] if call._callbacks and not stated_of(task) else [],
+        )
         return call
 
     def first(self, calls: Iterable[Awaitable[Any]]) -> AsyncCall[Operation[Any]]:

@@ -6,11 +6,25 @@ for a timer that many requests share, and for a queue. None of this changes a ru
 
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
-from typing import TypeVar
+from dataclasses import dataclass
+from typing import Any, TypeVar
 
 from p2pkit.core.driver import Node, NodeTimer
+from p2pkit.core.errors import validate
+from p2pkit.core.operations import Operation
 
 T = TypeVar("T")
+
+
+@dataclass(frozen=True, slots=True)
+class Stated:
+    """A class's statement of all the causes for which a timer or a task sends."""
+
+    causes: Callable[[], Iterable[int]]
+
+    def __call__(self) -> list[tuple[int, float]]:
+        """Return them as `share_timer` takes them."""
+        return [(cause, 0.0) for cause in self.causes()]
 
 
 def node_of(ctx: object) -> Node | None:
@@ -20,7 +34,10 @@ def node_of(ctx: object) -> Node | None:
 
 
 def present_cause(ctx: object) -> int:
-    """Return the cause for which a node is working now."""
+    """Return a number for the call or message that a node is handling now.
+
+    Keep it beside the work that you queue, and pass it to `working_for` later.
+    """
     node = node_of(ctx)
     return node.cause if node else 0
 
@@ -33,15 +50,56 @@ def share_timer(
         timer._serves = serves
 
 
-def as_maintenance(timer: T) -> T:
-    """Return a timer for which no call waits, though one may have started it."""
-    share_timer(timer, tuple)
+def as_shared(timer: T, causes: Callable[[], Iterable[int]]) -> T:
+    """State that a timer works off a queue, so that calls wait for their part of it.
+
+    Parameters
+    ----------
+    timer : Timer or Operation
+        What ``ctx.after`` or `Protocol.spawn` has returned; it is returned again.
+    causes : function
+        Returns the `present_cause` of each item that is still in the queue.
+    """
+    wanted = "give what self.ctx.after(...) or self.spawn(...) returns"
+    validate(not callable(timer), wanted, timer, TypeError)
+    validate(callable(causes), "causes must be a function", causes, TypeError)
+    if isinstance(timer, Operation):
+        task: Any = timer
+        task._stated = Stated(causes)
+    else:
+        share_timer(timer, Stated(causes))
     return timer
+
+
+def as_maintenance(timer: T) -> T:
+    """State that a timer sends nothing for any call, so that no cost mentions it.
+
+    No call waits for it either, though one may have started it.
+
+    Parameters
+    ----------
+    timer : Timer or Operation
+        What ``ctx.after`` or `Protocol.spawn` has returned; it is returned again.
+    """
+    return as_shared(timer, tuple)
+
+
+def stated_of(task: Any) -> Stated | None:
+    """Return what was stated of a task, or else of the task that has called it."""
+    while task is not None:
+        if (stated := getattr(task, "_stated", None)) is not None:
+            return stated  # type: ignore[no-any-return]
+        task = task.parent
+    return None
 
 
 @contextmanager
 def working_for(ctx: object, cause: int) -> Iterator[None]:
-    """Do the work of a block for an earlier cause, as a task does when it wakes."""
+    """Count what a ``with`` block sends for the call of an earlier `present_cause`.
+
+    The block must not ``await``. Pass the timer that runs it to `as_shared`, so that
+    the call waits for it. A timer that sends for no call goes to `as_maintenance`.
+    """
     if (node := node_of(ctx)) is None:
         yield
         return

@@ -566,3 +566,5 @@ class Description:
     state: State | None = field(default=None, kw_only=True)
     useful: Callable[[Any], object] | None = field(default=None, kw_only=True)
     _narration: Narration | None = field(default=None, kw_only=True, repr=False)
+    # The modules and methods whose timers and tasks send for no call but their own
+    _maintenance: Sequence[str] = field(default=(), kw_only=True, repr=False)

@@ -33,7 +33,7 @@ from p2pkit.core.call_sites import (
     CallSite,
     site_of,
 )
-from p2pkit.core.causes import as_maintenance, node_of
+from p2pkit.core.causes import as_maintenance, node_of, stated_of
 from p2pkit.core.driver import monotonic_of
 from p2pkit.core.error_reports import NOT_ASYNCIO, USE_AWAIT, user_line
 from p2pkit.core.errors import LocalProtocolError, P2PError, RemoteProtocolError, brief
@@ -546,6 +546,9 @@ class Tasks:
         cause, and answers for both.
         """
         for task in self.running:
+            if stated := stated_of(task):
+                yield from stated.causes()
+                continue
             match task._awaited:
                 case AsyncTask(parent=caller):
                     is_covered = caller is task

@@ -6,20 +6,21 @@ in which its count may be a lower bound although it has ended.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from functools import cached_property
+from itertools import chain
 from math import inf
 from typing import TYPE_CHECKING, Protocol
 
 from p2pkit.cluster.control.operations import FollowedOperation
-from p2pkit.cluster.telemetry.causes import Due, LogEntry
-from p2pkit.core import P2PError
+from p2pkit.cluster.telemetry.causes import Due
 from p2pkit.core.driver import VIA_TIMER
 from p2pkit.scenes.broadcasts import Broadcasts
 from p2pkit.scenes.joined_log import Cause, JoinedLog, LoggedMessage, cause_at, cause_of
 
 if TYPE_CHECKING:
     from p2pkit.cluster.control.run import ClusterRun
+    from p2pkit.scenes.membership import Membership
 
 QUIET_S = 1.5
 """Seconds without a message after which no periodic round is expected to carry it."""
@@ -81,10 +82,20 @@ class Background:
             {operation.origin}, operation.deadline_s
         )
 
-    def left_out(self) -> list[LoggedMessage]:
-        """Return the messages with other causes that may have served the operation."""
-        suspects = *self._exchanged(), *self._unrecognized(), *self._repeated()
-        return [message for message in suspects if message not in self._members.parents]
+    def left_out(self) -> dict[str, list[LoggedMessage]]:
+        """Return the messages with other causes that may have served the operation.
+
+        They are listed by the key in `story_text.GAPS` that gives the reason.
+        """
+        suspects = {
+            "exchanged": self._exchanged(),
+            "rounds": chain(self._unrecognized(), self._repeated()),
+        }
+        members = self._members.parents
+        return {
+            gap: [message for message in messages if message not in members]
+            for gap, messages in suspects.items()
+        }
 
     def _has_timer(self, nodes: set[str], until_s: float) -> bool:
         return any(due.node in nodes and due.at_s <= until_s for due in self._others)
@@ -139,19 +150,35 @@ class Background:
             for message in self._log.unexplained[kind]:
                 end = received.get((message.source, kind))
                 is_round = end and message.sent.cause & VIA_TIMER
-                if end and is_round and self._may_repeat(end, message.sent):
-                    yield message
+                if end and is_round:
+                    delay_s = message.sent.at_s - end.arrived_s
+                    if 0 <= delay_s <= QUIET_S:
+                        yield message
 
-    def _may_repeat(self, received: LoggedMessage, sent: LogEntry) -> bool:
-        """Return whether a message follows another soon, with any of its texts."""
-        if not 0 <= sent.at_s - received.arrived_s <= QUIET_S:
-            return False
-        try:
-            message = self._run.wire_class.codec.decode(received.sent.what[0])
-        except P2PError:  # only its first bytes were kept
-            return True
-        names = getattr(message, "__struct_fields__", ())
-        values = (getattr(message, name) for name in names)
-        texts = [text for text in values if isinstance(text, str | bytes) and text]
-        encoded = (text.encode() if isinstance(text, str) else text for text in texts)
-        return not texts or any(text in sent.what[0] for text in encoded)
+
+def uncounted(
+    log: JoinedLog, memberships: Sequence[Membership]
+) -> tuple[set[str], int]:
+    """Return the titles of the timers and tasks that may have sent for operations.
+
+    Also return how many messages with other causes were sent while they lasted.
+    """
+    causes = set[Cause]().union(*(members.sole_causes for members in memberships))
+    nodes = set[str]().union(*(members.nodes for members in memberships))
+    titles = {
+        entry.kind
+        for entry in log.standing
+        if entry.node in nodes and cause_of(entry) not in causes
+    }
+    if not titles:
+        return titles, 0
+    counted = set[LoggedMessage]().union(*(members.parents for members in memberships))
+    began_s = min(members.began_s for members in memberships)
+    ended_s = max(members.watched_until_s for members in memberships)
+    others = sum(
+        began_s <= message.sent.at_s <= ended_s and message not in counted
+        for message in chain.from_iterable(log.sends.values())
+    )
+    if not others and all(members.is_carried for members in memberships):
+        titles.clear()  # events have shown that all their messages were copies
+    return titles, others

@@ -22,11 +22,18 @@ from p2pkit.core import CaptureError, validate
 from p2pkit.observe.capture.packets import Packets, reserved
 from p2pkit.protocols.wording import counted, listed
 from p2pkit.scenes.attack import Attack, attack_of
+from p2pkit.scenes.background import uncounted
 from p2pkit.scenes.cost_packets import Selection
 from p2pkit.scenes.joined_log import JoinedLog
 from p2pkit.scenes.membership import Membership, dead_nodes
 from p2pkit.scenes.story_builder import StoryBuilder
-from p2pkit.scenes.story_text import STORM, gap_notes, paused_text, some_names
+from p2pkit.scenes.story_text import (
+    STORM,
+    gap_notes,
+    paused_text,
+    some_names,
+    uncounted_note,
+)
 
 if TYPE_CHECKING:
     from p2pkit.cluster.cluster import Cluster
@@ -160,15 +167,25 @@ def measure_cost(
         is_alone = not any(built.told for built in stories if built is not own)
         of_shown = selection if is_alone else Selection(run, everything, [own])
         shown.captured = len(own.told), of_shown.account()
-    gaps = [*selection.gaps(), *_gaps(memberships, stories, timeout_s, is_timed_out)]
+    titles, others = uncounted(log, memberships)
+    keys = _gap_keys(memberships)
+    is_empty = not any(members.parents for members in memberships)
+    cost.is_lower_bound = bool(keys or (titles and is_empty))
+    if titles:
+        keys.discard("rounds")  # their own note says more
+    gaps = [*selection.gaps(), *_gaps(keys, stories, timeout_s, is_timed_out)]
+    may_send_later = any(members.may_send_later for members in memberships)
+    if is_empty and may_send_later and not (titles or keys):
+        gaps.append("Nothing was sent for these calls, unless maintenance does it.")
     if unmeasured:
         gaps.append(
             f"Incomplete: calls from callbacks are not counted ({unmeasured:,}); "
             "make them in the block itself."
         )
-    cost.is_lower_bound = bool(gaps)
+    cost.is_lower_bound |= bool(gaps)
     cost.notes = [
         *gaps,
+        *([uncounted_note(titles, others)] if titles else []),
         *_not_awaited(memberships, cluster.now()),
         *gap_notes((), log.class_error),
         *selection.remarks(),
@@ -179,26 +196,24 @@ def measure_cost(
         print(cost)  # noqa: T201
 
 
-def _gaps(
-    memberships: list[Membership],
-    stories: list[StoryBuilder],
-    timeout_s: float,
-    is_timed_out: bool,
-) -> Iterator[str]:
-    """Yield why the calls may have more messages; one may have what another lacks."""
-    gaps = set[str]().union(*(members.gaps for members in memberships))
+def _gap_keys(memberships: list[Membership]) -> set[str]:
+    """Return the keys of the calls' gaps; one call may have what another lacks."""
     known = {message for members in memberships for message in members.parents}
-    if all(known.issuperset(members.left_out) for members in memberships):
-        gaps.discard("background")
+    return {
+        gap
+        for members in memberships
+        for gap in members.gaps
+        if gap not in members.left_out or not known.issuperset(members.left_out[gap])
+    }
+
+
+def _gaps(
+    gaps: set[str], stories: list[StoryBuilder], timeout_s: float, is_timed_out: bool
+) -> Iterator[str]:
+    """Yield why the calls may have more messages."""
     if "late" in gaps or is_timed_out:
-        gaps.discard("late")
         yield f"Incomplete: it had not ended after timeout_s={timeout_s:g}."
-    yield from gap_notes(gaps)
-    if not (known or gaps) and any(members.may_send_later for members in memberships):
-        yield (
-            "Nothing was sent for these calls, unless periodic timers do it; those "
-            "are followed if the class emits an event for what is new to a node."
-        )
+    yield from gap_notes(gaps - {"late"})
     if any(built.story.is_storm for built in stories):
         yield STORM
 

@@ -37,6 +37,7 @@ from p2pkit.protocols.registry import describe, listing_of
 from p2pkit.scenes.actions import actions_of
 from p2pkit.scenes.following import Follower, Report
 from p2pkit.scenes.scripts import CALL_TIMEOUT_S, ScriptRunner
+from p2pkit.scenes.silent_call import SilentCall
 from p2pkit.scenes.slides import DrawnSlide, Part, run_slides
 
 if TYPE_CHECKING:
@@ -91,6 +92,7 @@ class Director:
         self.listeners: list[Callable[[Outcome], object]] = []
         self._follower_lock = threading.Lock()
         self._follower: Follower | None = None
+        self._silent: SilentCall | None = None
         self._guide_options: Mapping[str, Any] = {}  # of the guide that has run
         listing = listing_of(kind)
         self.is_guide_confirmed = listing is None or kind is listing.protocol_class
@@ -115,6 +117,15 @@ class Director:
         if (follower := self.follower) is None:
             return None
         return follower.report()
+
+    def silent_line(self) -> str:
+        """Return a line on the latest call if it sent nothing; ask `follower` first."""
+        if (call := self._run.watching.operations.latest_silent()) is None:
+            return ""
+        silent = self._silent
+        if silent is None or silent.operation is not call:
+            silent = self._silent = SilentCall(self._run, call)
+        return silent.line()
 
     def about(self) -> dict[str, Any]:
         """Return the protocol's title, summary, hints, colors and action forms."""

@@ -13,6 +13,8 @@ from p2pkit.cluster.control.operations import FollowedOperation
 from p2pkit.core import Record
 from p2pkit.observe.paths import Hop
 from p2pkit.scenes.attack import attack_of
+from p2pkit.scenes.background import uncounted
+from p2pkit.scenes.broadcasts import Broadcasts
 from p2pkit.scenes.joined_log import JoinedLog, cause_of
 from p2pkit.scenes.membership import Membership, dead_nodes
 from p2pkit.scenes.narration import MAX_STEPS, Narrator
@@ -23,8 +25,10 @@ from p2pkit.scenes.story_builder import StoryBuilder
 from p2pkit.scenes.story_text import (
     error_text,
     gap_notes,
+    quoted,
     result_text,
     sentence_of,
+    uncounted_note,
     with_caveat,
 )
 
@@ -93,11 +97,19 @@ class Follower:
             self._log = JoinedLog(run)  # frees the entries
             operations.release(self.operation)
         built = StoryBuilder(run, state, members)
-        built.story.notes = gap_notes(members.gaps, log.class_error)
-        self._word(built.story, state, members)
+        story = built.story
+        gaps = members.gaps
+        titles, others = uncounted(log, [members])
+        if titles:
+            gaps = gaps - {"rounds"}  # this note says more
+            story.uncounted = uncounted_note(titles, others)
+            story.is_lower_bound |= not story.messages
+        notes = [*gap_notes(gaps, log.class_error), story.uncounted]
+        story.notes = list(filter(None, notes))
+        self._word(story, state, members, gaps)
         drawn = list(built.told)[:MAX_STEPS]
         return Report(
-            built.story,
+            story,
             Narrator(run, built).hops(),
             [message.carried() for message in drawn],
             built.lookup,
@@ -105,7 +117,11 @@ class Follower:
         )
 
     def _word(
-        self, story: Story, state: FollowedOperation, members: Membership
+        self,
+        story: Story,
+        state: FollowedOperation,
+        members: Membership,
+        gaps: set[str],
     ) -> None:
         """Give a story its outcome and its sentence."""
         name_of = self._run.frame_builder.names.of_address
@@ -118,13 +134,29 @@ class Follower:
             elif not (story.error or story.is_attack):
                 id_bits = getattr(self._run.task.config, "id_bits", 160)
                 story.result = result_text(state.result, name_of, id_bits)
+                _tell_rumor(story, state, members.broadcasts)
         if attack := attack_of([story]):
             failure = f" Sending failed: {story.error}." if story.error else ""
-            story.sentence = with_caveat(attack.sentence + failure, story, members.gaps)
+            story.sentence = with_caveat(attack.sentence + failure, story, gaps)
         else:
-            story.sentence = sentence_of(story, outcome, members.gaps)
+            story.sentence = sentence_of(story, outcome, gaps)
         if state.is_repeated:
             story.sentence += " Later calls of this loop are not drawn."
+
+
+def _tell_rumor(story: Story, call: FollowedOperation, broadcasts: Broadcasts) -> None:
+    """Tell what a call has spread, if it returned only the id of that, or nothing."""
+    is_id = isinstance(call.result, bytes) and call.result in broadcasts.ids
+    times_s = [entry.at_s for entry in broadcasts.informed.values()]
+    if not times_s or not (is_id or call.result is None):
+        return
+    if is_id:
+        story.result = ""
+    if len(times_s) > 1:
+        story.spread_s = max(times_s) - min(times_s)
+        # A topic is a string beside the bytes of a body.
+        bodies = [text for text in call.texts if isinstance(text, bytes)] or call.texts
+        story.rumor = quoted(bodies[0]) if len(bodies) == 1 else ""
 
 
 def _changes(

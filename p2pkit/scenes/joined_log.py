@@ -114,6 +114,8 @@ class JoinedLog:
         By class, the messages that were not sent at once on news of a broadcast.
     states : list
         All events and looks.
+    standing : list
+        The timers and tasks that may send for any call.
     end : LogEntry or None
         The first sign that a host has stopped logging, or that `max_messages` came.
     unread : set
@@ -139,6 +141,7 @@ class JoinedLog:
         self.reports = defaultdict[Item, list[tuple[LogEntry, Heard]]](list)
         self.unexplained = defaultdict[str, list[LoggedMessage]](list)
         self.states: list[LogEntry] = []
+        self.standing: list[LogEntry] = []
         self.end: LogEntry | None = None
         self.looks_until_s = inf  # later ones were not read
         self.class_error = ""  # of its `Description.useful`
@@ -271,6 +274,8 @@ class JoinedLog:
                 self.looks_until_s = min(self.looks_until_s, entry.at_s)
             case "class error":
                 self.class_error = entry.kind
+            case "standing":
+                self.standing.append(entry)
             case "look":
                 self.states.append(entry)
             case _:

@@ -85,16 +85,16 @@ class Membership:
         The nodes that are paused.
     held : Counter
         How many of its messages each of those has yet to read.
-    ended_s : float
-        When it was last known to act.
+    began_s, ended_s : float
+        When it began, and when it was last known to act.
     is_complete : bool
         Whether later entries can add nothing.
     gaps : set
         The keys in `story_text.GAPS` of the reasons why it may lack messages.
-    left_out : list
-        The messages that the gap ``background`` concerns.
+    left_out : dict
+        For some of those keys, the messages that it may lack.
     may_send_later : bool
-        Whether it returned nothing at a node that has periodic timers.
+        Whether it returned nothing at a node that has other timers, of any kind.
     """
 
     def __init__(
@@ -107,6 +107,7 @@ class Membership:
         self._run = run
         self._log = log
         self._operation = operation
+        self.began_s = operation.began_s
         self._is_closed = run.watching.is_closed
         self.dead = dead - operation.alive if self._is_closed else dead
         self.paused = {node.name for node in run.records if node.state == "paused"}
@@ -124,6 +125,17 @@ class Membership:
         self._find_end()
 
     # Which messages belong to it.
+
+    @property
+    def nodes(self) -> set[str]:
+        """The caller, and the nodes that its messages have reached."""
+        reached = {message.target for message in self.parents if message.receipts}
+        return reached | {self._operation.origin}
+
+    @property
+    def sole_causes(self) -> set[Cause]:
+        """Its causes, without those of timers that also serve other broadcasts."""
+        return self.causes.keys() - self._shared
 
     def _select(self) -> None:
         self.causes: dict[Cause, LoggedMessage | None] = {}
@@ -220,6 +232,12 @@ class Membership:
     def _is_lost(self, message: LoggedMessage) -> bool:
         return not message.receipts and not self._is_in_flight(message)
 
+    @property
+    def watched_until_s(self) -> float:
+        """When it ended, or else when the last message was sent that it may lack."""
+        suspects = chain(*self.left_out.values())
+        return max([self.ended_s, *(message.sent.at_s for message in suspects)])
+
     def is_suspended(self) -> bool:
         """Return whether nothing more can happen until a node is resumed."""
         return all(
@@ -253,8 +271,7 @@ class Membership:
             self._note_unfinished()
         self.left_out = background.left_out()
         self.may_send_later = background.may_send_later()
-        if self.left_out:
-            self.gaps.add("background")
+        self.gaps.update(gap for gap, messages in self.left_out.items() if messages)
 
     def _waits(
         self, own: list[Due], returned_s: float, quiet_s: float
@@ -267,7 +284,7 @@ class Membership:
         if returned_s > self._now_s:
             yield _Wait("a running method", self._operation.origin, self._now_s)
         if quiet_s > self._now_s:
-            yield _Wait("further periodic rounds", "", self._now_s)
+            yield _Wait("timers that may carry it on", "", self._now_s)
 
     def _timers(self) -> tuple[list[Due], list[Due]]:
         """Return its own timers and tasks, and all the others."""

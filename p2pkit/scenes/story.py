@@ -26,6 +26,9 @@ HEADERS = "headers"
 PARTS = USEFUL, OVERHEAD, WASTE, UNCLASSIFIED, HEADERS
 """What the bytes on the wire were spent on."""
 
+DOWN = "down"
+"""The reason for a loss that only the death of its receiver explains."""
+
 
 class StoryMessage(Struct, kw_only=True, gc=False):
     """One message. The *forward* ones (copies, walkers, requests) form a tree."""
@@ -43,6 +46,7 @@ class StoryMessage(Struct, kw_only=True, gc=False):
     is_forward: bool = False
     is_first: bool = False  # the first forward message to arrive at its target
     leads: bool = False  # it is on the way from the call to the first finder
+    loss: str = ""  # why it was lost, if that is its role; a trace does not say
     # Only in an attack
     claimed: str = ""  # the owner of its source address, if the attacker has sent it
     is_answer: bool = False  # it goes to the address that its chain of causes claimed
@@ -89,13 +93,16 @@ class Story(Struct, kw_only=True):
     result: str = ""  # what the call returned, in a few words
     error: str = ""
     took_s: float | None = None  # until its result or its error
+    spread_s: float | None = None  # until its rumor had reached the last new node
+    rumor: str = ""  # the text of that, in quotes
     finders: list[str] = []  # nodes from which the result came, the earliest first
-    down: list[str] = []  # dead nodes to which its lost messages were sent
+    down: list[str] = []  # the receivers of the messages that were lost as `DOWN`
     held: dict[str, int] = {}  # how many of its messages wait at each paused node
     sentence: str = ""
     by_hop: list[HopSummary] = []
     cost: Account = field(default_factory=Account)
     notes: list[str] = []  # in which ways the counts may be inexact
+    uncounted: str = ""  # the note on timers that may have sent for it
     is_attack: bool = False  # its origin is no node, but has injected packets
     is_storm: bool = False  # nodes go on and on forwarding what they have seen
     is_complete: bool = True

@@ -24,6 +24,7 @@ from p2pkit.scenes.lookup_steps import match_steps
 from p2pkit.scenes.membership import Membership
 from p2pkit.scenes.packets import costs_of
 from p2pkit.scenes.story import (
+    DOWN,
     HEADERS,
     OVERHEAD,
     PARTS,
@@ -44,6 +45,10 @@ if TYPE_CHECKING:
 
 STORM_RATIO = 50
 """Forwarded messages for each node reached, beyond which a call is called a storm."""
+
+_UNSEEN = "not seen to arrive"
+_NOBODY_THERE = _UNSEEN, "no listener", "no stream"
+"""The reasons for a loss that a dead receiver explains."""
 
 
 def copies_on_wire(run: ClusterRun, message: LoggedMessage) -> int:
@@ -122,11 +127,14 @@ class StoryBuilder:
         for message, story_message in self.told.items():
             story_message.role = self._role_of(message, story_message)
             story_message.part = self._part_of(message, story_message)
+            if story_message.role == "lost":
+                story_message.loss = story_message.refusal or self._loss_of(message)
         if not self._operation.error:
             self._trace_result()
         story.others += len(reached - self._operation.alive)  # they have joined since
-        targets = {message.target for message in self._members.lost}
-        story.down = sorted(targets & self._members.dead)
+        story.down = sorted(
+            {sent.target for sent in story.messages if sent.loss == DOWN}
+        )
         story.held = dict(self._members.held)
         story.is_complete = self._members.is_complete
         story.is_lower_bound = bool(self._members.gaps)
@@ -219,6 +227,11 @@ class StoryBuilder:
             is_news or self._requests
         )
         return "other" if is_repeat and message.receipts else "useful"
+
+    def _loss_of(self, message: LoggedMessage) -> str:
+        reason = message.losses[0].kind if message.losses else _UNSEEN
+        is_down = message.target in self._members.dead and reason in _NOBODY_THERE
+        return DOWN if is_down else reason
 
     def _is_wasted(self, message: LoggedMessage, story_message: StoryMessage) -> bool:
         """Return whether a message is a duplicate, an unneeded request or its reply."""

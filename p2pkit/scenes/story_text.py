@@ -1,6 +1,7 @@
 """The words of a story: its sentence, and a call's result."""
 
 import re
+from collections import Counter
 from collections.abc import Callable, Collection, Iterator, Mapping
 from typing import Any
 
@@ -8,7 +9,7 @@ from msgspec import Struct
 
 from p2pkit.core import Address, Contact, Id, brief, short
 from p2pkit.protocols.wording import counted, listed
-from p2pkit.scenes.story import USEFUL, Story
+from p2pkit.scenes.story import DOWN, USEFUL, Story
 
 MAX_RESULT_CHARS = 40
 MAX_ERROR_CHARS = 90
@@ -18,11 +19,16 @@ GAPS = {
     "full": "Incomplete: there was too much traffic to record.",
     "late": "Incomplete: it was still active at the time limit.",
     "closed": "Incomplete: it was still active when the cluster closed.",
-    "background": "Incomplete: periodic rounds or background methods may carry it "
-    "further, and their messages are not counted.",
+    "exchanged": "Incomplete: it woke, or was woken by, another call or a background "
+    "method, whose messages are not counted.",
+    "rounds": "Incomplete: timers that it did not start may carry it further, and "
+    "their messages are not counted.",
     "raw": "Incomplete: crafted packets that are no whole datagrams are not counted.",
 }
 """The reasons for which a count of messages is a lower bound."""
+
+LOSSES = {"loss": "packet loss", "isolated": "isolation"}
+"""What a sentence calls some of the drivers' reasons for a loss."""
 
 STORM = (
     "This is a broadcast storm: its messages keep returning to the same nodes. "
@@ -43,10 +49,8 @@ def result_text(value: Any, name_of: Callable[[Address], str], id_bits: int) -> 
             return name_of(value.address)
         case Id():
             return f"key {short(value, id_bits)}"
-        case bytes() if not _is_text(value):
-            return _cut(f"0x{value.hex()}", 11)
         case bytes():
-            return f"“{_cut(value.decode(), MAX_RESULT_CHARS)}”"
+            return quoted(value)
         case list() if not value:
             return "no results"
         case list() if all(isinstance(item, Contact) for item in value):
@@ -58,6 +62,14 @@ def result_text(value: Any, name_of: Callable[[Address], str], id_bits: int) -> 
             shown = result_text(getattr(value, first), name_of, id_bits)
             return f"{type(value).__name__}({first}={shown}, …)"
     return _cut(brief(value), MAX_RESULT_CHARS)
+
+
+def quoted(text: str | bytes) -> str:
+    """Return the beginning of a text in quotes; in hex, if it is not printable."""
+    data = text.encode(errors="replace") if isinstance(text, str) else text
+    if not _is_text(data):
+        return _cut(f"0x{data.hex()}", 11)
+    return f"“{_cut(data.decode(), MAX_RESULT_CHARS)}”"
 
 
 def error_text(error: str, name_of: Callable[[Address], str]) -> str:
@@ -78,6 +90,15 @@ def gap_notes(gaps: Collection[str], class_error: str = "") -> list[str]:
     return notes
 
 
+def uncounted_note(titles: Collection[str], others: int) -> str:
+    """Return the line on timers and tasks that may send for a call unnoticed."""
+    return (
+        f"Not counted: messages of {some_names(sorted(titles))} "
+        f"({counted(others, 'other message')} seen meanwhile); "
+        "to count them, use p2pkit.core.working_for."
+    )
+
+
 def sentence_of(story: Story, outcome: str = "", gaps: Collection[str] = ()) -> str:
     """Return who asked, how far it went, what was wasted, and what came of it.
 
@@ -96,6 +117,7 @@ def sentence_of(story: Story, outcome: str = "", gaps: Collection[str] = ()) -> 
         f"{subject} {_reach(story, until)}{until}",
         *_fates(story),
         paused_text(story.held),
+        _spread(story),
         _ending(story),
     ]
     return with_caveat("; ".join(filter(None, clauses)) + ".", story, gaps)
@@ -108,7 +130,7 @@ def with_caveat(sentence: str, story: Story, gaps: Collection[str]) -> str:
         sentences.append(STORM)
     elif notes := gap_notes({*gaps} - {"closed"}):
         sentences.append(notes[0].removeprefix("Incomplete: ").capitalize())
-    return " ".join(sentences)
+    return " ".join(filter(None, [*sentences, story.uncounted]))
 
 
 def paused_text(held: Mapping[str, int]) -> str:
@@ -122,17 +144,24 @@ def paused_text(held: Mapping[str, int]) -> str:
     return clause
 
 
+def _spread(story: Story) -> str:
+    if story.spread_s is None:
+        return ""
+    verb = "took" if story.is_complete else "has taken"
+    return f"{story.rumor or 'it'} {verb} {duration_text(story.spread_s)} to spread"
+
+
 def _ending(story: Story) -> str:
     after = f" after {duration_text(story.took_s)}" if story.took_s else ""
     if story.error:
-        return f"it failed{after} ({_main_clause(story.error)})"
+        return f"it failed{after} ({main_clause(story.error)})"
     if story.result:
         return f"it returned {story.result}{_finders(story)}{after}"
     is_running = not story.is_complete and story.took_s is None
     return "it has not returned yet" if is_running else ""
 
 
-def _main_clause(error: str) -> str:
+def main_clause(error: str) -> str:
     """Return an error message; a long one without the advice after its last colon."""
     error = " ".join(error.split())
     if len(error) > MAX_ERROR_CHARS:
@@ -180,11 +209,22 @@ def _fates(story: Story) -> Iterator[str]:
             yield f"{lost:,} of {counted(len(forward), 'request')} got no reply"
             return
         whole = counted(len(story.messages), "message")
-        down = ""
-        if story.down:
+        yield f"{lost:,} of {whole} {_were(lost)} lost{_reasons(story)}"
+
+
+def _reasons(story: Story) -> str:
+    """Return why messages were lost; with counts, if there are several reasons."""
+    counts = Counter[str]()
+    for message in story.messages:
+        if message.loss == DOWN:
             verb = "is" if len(story.down) == 1 else "are"
-            down = f" ({some_names(story.down)} {verb} down)"
-        yield f"{lost:,} of {whole} {_were(lost)} lost{down}"
+            counts[f"{some_names(story.down)} {verb} down"] += 1
+        elif message.loss:
+            counts[LOSSES.get(message.loss, message.loss)] += 1
+    if len(counts) <= 1:
+        return "".join(f" ({reason})" for reason in counts)
+    reasons = (f"{reason}: {count:,}" for reason, count in counts.most_common())
+    return f" ({', '.join(reasons)})"
 
 
 def _were(count: int) -> str:

@@ -56,6 +56,7 @@ from p2pkit.textbook.random_walk import RandomWalk
 from p2pkit.textbook.rumor import Rumor
 
 TOPIC = "As published"
+_LISTINGS = "p2pkit.textbook"  # in a pasted copy, only the names of methods remain
 ID_SPACE: int = 2**ID_BITS
 
 MAX_LARGE_NODES = 16
@@ -223,6 +224,7 @@ KADEMLIA = Description(
         _inspect=_kademlia_state,
         _start_converged=fill_buckets,
     ),
+    _maintenance=(_LISTINGS, "_maintain_forever", "_update_bucket", "_call"),
 )
 
 # Chord.
@@ -305,6 +307,7 @@ CHORD = Description(
     colors=("FindSuccessor", "Answer", "Store", "Fetch"),
     contracts=(scripts.DHT_CONTRACT,),
     state=_CHORD_STATE,
+    _maintenance=(_LISTINGS, "_maintain_forever", "_replicate_forever"),
 )
 
 # Rumor mongering.
@@ -351,6 +354,7 @@ RUMOR = Description(
     # With k = 2, a rumor misses some nodes even without a disturbance.
     contracts=(replace(scripts.RUMOR_CONTRACT, options={"k": 30, "round_s": 0.2}),),
     state=State(_inspect=_rumor_state),
+    _maintenance=(_LISTINGS, "_spread"),
 )
 
 # Flooding and random walks.
@@ -487,6 +491,7 @@ FLOODING = Description(
     colors=("Query", "QueryHit"),
     contracts=(Contract(write=_share_text, read=_find_text, readers=2),),
     state=State(links={"link": "links"}, _inspect=_search_state),
+    _maintenance=(_LISTINGS, "_on_walker"),
 )
 
 RANDOM_WALK = replace(

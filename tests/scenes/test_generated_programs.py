@@ -33,7 +33,7 @@ def test_the_story_has_the_programs_messages_hops_and_losses(seeds):
             expected = truth(cluster, "first")
 
         assert (told(story) if story else []) == expected, seed
-        assert not (story and story.notes), seed
+        assert not story or story.notes == [story.uncounted] != [""], seed
 
 
 @pytest.mark.slow

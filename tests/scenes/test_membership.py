@@ -265,7 +265,7 @@ def test_a_silent_call_is_exact_unless_a_timer_may_send_for_it():
                 call()
             bounds.append(cost.is_lower_bound)
 
-    assert bounds == [True, False, False]
+    assert bounds == [True, True, False]
 
 
 def test_a_class_says_which_of_its_messages_are_useful():

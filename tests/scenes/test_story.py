@@ -101,8 +101,8 @@ def test_a_failed_lookup_has_its_error_and_its_timeouts():
             cluster[1].get(5)
 
         assert final_report(cluster).story.sentence == (
-            "n01's get reached 0 of 3 others; 3 of 3 messages were lost; it failed "
-            "after 2 s (no peer answered: try later)."
+            "n01's get reached 0 of 3 others; 3 of 3 messages were lost (packet loss); "
+            "it failed after 2 s (no peer answered: try later)."
         )
 
 
@@ -206,7 +206,7 @@ def test_the_reach_of_periodic_gossip_without_events_is_a_lower_bound():
 
     assert story.sentence.startswith(
         "n00's shout reached at least 2 of 4 others in 1 hop; it returned nothing. "
-        "Periodic rounds"
+        "Not counted: messages of the timer _round ("
     )
 
 

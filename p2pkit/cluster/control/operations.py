@@ -10,7 +10,7 @@ and the log ends early if the later ones fill it with their messages.
 import threading
 import time
 from collections import Counter
-from collections.abc import Callable, Iterator, Sized
+from collections.abc import Callable, Iterable, Iterator, Sequence, Sized
 from concurrent.futures import Future
 from contextlib import contextmanager
 from copy import copy
@@ -69,6 +69,7 @@ class FollowedOperation:
     ended_s: float | None = None
     result: Any = None  # an action's is its message
     error: str = ""
+    texts: Sequence[str | bytes] = ()  # among the arguments of a call
     has_sent: bool = False
     is_silent: bool = False  # it returned, has sent nothing, and has left no timer
     is_broadcast: bool = False
@@ -150,6 +151,7 @@ class FollowedOperations:
         self.loops = LoopDetector()
         self._hosts = hosts
         self._shown: FollowedOperation | None = None
+        self._newest: FollowedOperation | None = None  # unless later ones were skipped
         self._candidates: list[FollowedOperation] = []
         self._measured: list[FollowedOperation] | None = None
         self._log = SKIPPED  # the hosts' log is named by the latest cause
@@ -164,6 +166,13 @@ class FollowedOperations:
         if self._candidates:
             self.collect()
         return self._shown
+
+    def latest_silent(self) -> FollowedOperation | None:
+        """Return the latest call if it has ended, and `latest` has found no message."""
+        call = self._newest
+        if call is None or call.is_action or call.has_sent or call.ended_s is None:
+            return None
+        return call if call.is_silent or call.logged_until_s >= call.ended_s else None
 
     @property
     def is_measuring(self) -> bool:
@@ -219,6 +228,7 @@ class FollowedOperations:
             if self._measured is not None:
                 operation.is_measured = True
                 self._measured.append(operation)
+            self._newest = operation
             self._candidates.append(operation)
             del self._candidates[:-MAX_CANDIDATES]
             if is_action:
@@ -251,7 +261,12 @@ class FollowedOperations:
             reply.add_done_callback(on_stored)
 
     def call(
-        self, start: Callable[[int], Future[Any]], node: str, verb: str, is_batch: bool
+        self,
+        start: Callable[[int], Future[Any]],
+        node: str,
+        verb: str,
+        is_batch: bool,
+        arguments: Iterable[Any] = (),
     ) -> Future[Any]:
         """Return ``start(cause)``. Follow that call, unless it is late in a loop."""
         number = self.loops.count(verb)
@@ -259,6 +274,7 @@ class FollowedOperations:
         if is_late or self._is_in_callback():
             reply = start(SKIPPED)
             reply.add_done_callback(self.loops.note_busy)
+            self._newest = None
             self._skipped += 1
             self.unmeasured += 1
             if number == CALLS_PER_LOOP + 1:
@@ -272,6 +288,7 @@ class FollowedOperations:
         is_single = number == 1 and not is_batch
         has_looks = is_small and is_single and verb not in self._silent_methods
         operation = self.begin(verb, node, is_action=False, has_looks=has_looks)
+        operation.texts = [text for text in arguments if isinstance(text, str | bytes)]
         try:
             reply = start(operation.cause)
         except BaseException as error:
@@ -314,6 +331,7 @@ class FollowedOperations:
 
     def forget(self) -> None:
         """Drop all operations, because a later call is not followed."""
+        self._newest = None
         if self._shown or self._candidates:
             with self._lock:
                 self._close_all()

@@ -628,7 +628,8 @@ class ClusterRun:
     ) -> Future[Any]:
         """Start a `call` that the run's views may show."""
         start = partial(self.call, index, verb, args, kwargs)
-        return self.start_for_user(start, index, verb, is_batch)
+        arguments = *args, *kwargs.values()
+        return self.start_for_user(start, index, verb, is_batch, arguments)
 
     def start_for_user(
         self,
@@ -636,6 +637,7 @@ class ClusterRun:
         index: int,
         verb: str,
         is_batch: bool = False,
+        arguments: tuple[Any, ...] = (),
     ) -> Future[Any]:
         """Return ``start(cause)``, which begins a call, and let the views follow it."""
         operations = self.watching.operations
@@ -644,7 +646,8 @@ class ClusterRun:
         if not self.frame_builder.feeds and not operations.viewers:
             operations.forget()
             return start(0)
-        return operations.call(start, self.record_of(index).name, verb, is_batch)
+        name = self.record_of(index).name
+        return operations.call(start, name, verb, is_batch, arguments)
 
     def bind(
         self, node: NodeRecord, verb: str, args: tuple[Any, ...], kwargs: dict[str, Any]

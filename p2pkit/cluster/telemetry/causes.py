@@ -17,6 +17,7 @@ from msgspec import Struct
 
 from p2pkit.cluster.telemetry.default_drawing import look_function
 from p2pkit.cluster.telemetry.reporter import read_look
+from p2pkit.cluster.telemetry.standing import StandingWork
 from p2pkit.core import Address, Crashed, Node, NodeState, Record, Reply, Tap
 from p2pkit.core.driver import VIA_TIMER, NodeTimer
 from p2pkit.protocols.registry import find_description
@@ -55,6 +56,7 @@ Way = Literal[
     "refused",  # the node rejects the message that it has just heard
     "unfollowed",  # a crafted packet that is no message, such as a TCP segment
     "woken",  # a task goes on
+    "standing",  # a timer or a task that may send for any call; see ``standing.py``
     "event",
     "look",
     "no more looks",
@@ -163,6 +165,8 @@ class CauseLog:
         if not has_looks:
             self._end_looks()
         self._log_looks()
+        self._standing = StandingWork()
+        self._log_standing()
         self.install()
 
     def install(self) -> None:
@@ -193,6 +197,8 @@ class CauseLog:
         """Return the entries since the last call; `is_idle` if no node is reacting."""
         if is_idle:
             self._log_looks()
+        if not self._is_stopped:
+            self._log_standing()
         entries = self._entries
         self._entries = []
         self._sending = None
@@ -304,7 +310,16 @@ class CauseLog:
         self._count += 1 + len(what[0]) // ENTRY_BYTES if peer[0] else 1
         return entry
 
+    def _log_standing(self) -> None:
+        now_s = self._now()
+        nodes = self._nodes.values()
+        timers = [timer for _, timer in self._driver._timers()]
+        timers += [timer for node in nodes for timer in node.held_timers]
+        for name, cause, title in self._standing.new(nodes, timers):
+            self._entries.append(LogEntry(now_s, name, "standing", cause, title, None))
+
     def _end(self, reason: str) -> None:
+        self._log_standing()
         self._entries.append(LogEntry(self._now(), "", "ended", 0, reason, None))
         self._due_at_end = self._due()
         self._streams_at_end = self._streams()

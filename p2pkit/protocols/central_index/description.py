@@ -115,5 +115,6 @@ DESCRIPTIONS = {
         layout="radial",
         wire="p2pkit.observe.capture.wires.napster:WIRE",
         layers="p2pkit.observe.capture.layers.napster:Napster",
+        _maintenance=("p2pkit.protocols.central_index",),
     )
 }

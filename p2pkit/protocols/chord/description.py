@@ -196,5 +196,6 @@ DESCRIPTIONS = {
         colors=("FindSuccessor", "Nearer", "Store", "Fetch"),
         recovery=_recover,
         contracts=(replace(DHT_CONTRACT, holds=_holds, copies="replicas"),),
+        _maintenance=("p2pkit.protocols.chord",),
     )
 }

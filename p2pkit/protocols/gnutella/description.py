@@ -176,6 +176,21 @@ def _is_useful(message: Any) -> bool:
 _NARRATION = Narration(_narrate)
 
 
+# Not the modules that batch updates of what a node shares.
+_MAINTENANCE = [
+    f"p2pkit.protocols.gnutella.{module}"
+    for module in (
+        "dynamic_query",
+        "expanding_ring",
+        "files",
+        "links",
+        "maintenance",
+        "router",
+        "rules",
+        "servent",
+    )
+]
+
 _GNUTELLA = Description(
     topic="Unstructured search",
     title="Gnutella",
@@ -200,6 +215,7 @@ _GNUTELLA = Description(
         replace(_CONTRACT, name="floods"),
         replace(_CONTRACT, name="walks", read=_find_by_walks),
     ),
+    _maintenance=_MAINTENANCE,
 )
 
 DESCRIPTIONS = {

@@ -87,5 +87,6 @@ DESCRIPTIONS = {
         useful=of_class("Flooded"),
         colors=("Flooded", "Neighbor", "Shuffle", "Disconnect"),
         contracts=(BROADCAST_CONTRACT,),
+        _maintenance=("p2pkit.protocols.hyparview",),
     )
 }

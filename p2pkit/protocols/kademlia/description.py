@@ -199,5 +199,6 @@ DESCRIPTIONS = {
         layers="p2pkit.observe.capture.layers.krpc:KRPC",
         recovery=_recover,
         contracts=(_CONTRACT,),
+        _maintenance=("p2pkit.protocols.kademlia",),
     )
 }

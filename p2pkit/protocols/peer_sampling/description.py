@@ -118,5 +118,6 @@ DESCRIPTIONS = {
                 BASE_CONTRACT, check=_check_view, options={"view": 8, "shuffle": 4}
             ),
         ),
+        _maintenance=("p2pkit.protocols.peer_sampling",),
     )
 }

@@ -68,5 +68,6 @@ DESCRIPTIONS = {
         useful=of_class("Gossip"),
         colors=("Gossip", "IHave", "Graft", "Prune"),
         contracts=(BROADCAST_CONTRACT,),
+        _maintenance=("p2pkit.protocols.plumtree",),
     )
 }

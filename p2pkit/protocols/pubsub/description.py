@@ -124,6 +124,7 @@ _FLOODSUB = Description(
     tables=_tables,
     useful=of_class("Publish"),
     colors=("Publish", "Subscriptions"),
+    _maintenance=("p2pkit.protocols.pubsub.node",),
 )
 
 DESCRIPTIONS = {

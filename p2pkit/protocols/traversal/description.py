@@ -217,6 +217,7 @@ DESCRIPTIONS = {
         colors=("Binding", "Allocate", "SendIndication", "DataIndication"),
         wire="p2pkit.observe.capture.wires.stun:WIRE",
         layers="scapy.packet:Raw",
+        _maintenance=("p2pkit.protocols.traversal",),
     ),
     Phone: Description(
         topic="The underlying network",
@@ -251,6 +252,11 @@ DESCRIPTIONS = {
         ),
         tables=lambda _: (),
         colors=("Ring", "PickUp", "Punch", "SendIndication", "DataIndication"),
+        _maintenance=("p2pkit.protocols.traversal",),
     ),
-    TraversalWrapper: Description(tables=_layer_tables, drawing=Drawing(_look)),
+    TraversalWrapper: Description(
+        tables=_layer_tables,
+        drawing=Drawing(_look),
+        _maintenance=("p2pkit.protocols.traversal",),
+    ),
 }

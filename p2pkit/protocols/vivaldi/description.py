@@ -130,5 +130,6 @@ DESCRIPTIONS = {
         ),
         tables=_tables,
         colors=("Ping", "Pong"),
+        _maintenance=("p2pkit.protocols.fixed_view",),
     )
 }

@@ -27,7 +27,7 @@ class LatestCall:
         self._is_live = is_live
         self._director = director(cluster)
         self._earlier = self._director.follower
-        self._drawn: object = None
+        self._drawn: object = None, ""
         self._graph = None if is_live else overlay_of(cluster)
         self.description = self._director.description
         self._viewers = cluster.run.watching.operations.viewers
@@ -77,6 +77,10 @@ class LatestCall:
             return None
         return self._director.latest_report()
 
+    def silent_line(self) -> str:
+        """Return the line on a later call that sent nothing; ask `report` first."""
+        return self._director.silent_line()
+
     def close(self) -> None:
         """Draw the last picture of a view without a widget, and stop following."""
         if self._shell is not None:
@@ -96,6 +100,7 @@ class LatestCall:
     def _redraw_if_changed(self) -> None:
         report = self.report()
         story = report.story if report else None  # a rewind removes it
-        if story != self._drawn and (story or not self.is_cluster_closed):
-            self._drawn = story
+        shown = story, self.silent_line()
+        if shown != self._drawn and (story or not self.is_cluster_closed):
+            self._drawn = shown
             self._redraw()

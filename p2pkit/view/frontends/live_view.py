@@ -337,6 +337,13 @@ class LiveView(Closing):
         )
 
     def _still(self) -> Still:
+        picture = self._still_of_overlay()
+        calls = self._session or self._latest
+        if calls and self._path is None and (line := calls.silent_line()):
+            picture._add_line(line)
+        return picture
+
+    def _still_of_overlay(self) -> Still:
         shown = self._settings.as_dict()
         style = {name: shown[name] for name in ("color_by", "size_by", "kinds")}
         session = self._session

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from itertools import chain
+from textwrap import wrap
 from typing import Any, NamedTuple
 
 from p2pkit.cluster import Cluster
@@ -31,6 +32,7 @@ from p2pkit.view.model.picture import (
     ColorBy,
     OperationScene,
     Picture,
+    Swatch,
     path_hops,
     picture,
 )
@@ -49,6 +51,9 @@ from p2pkit.view.render.operation.figure import (
 )
 from p2pkit.view.render.side_by_side import call_svg
 from p2pkit.view.render.svg import Drawn, svg_image, write_svg
+
+NOTE_CHARS = 90
+"""The width of a sentence below an overlay that has no figure."""
 
 
 def still(
@@ -269,10 +274,16 @@ class Still(Drawn):
         self._figure: Figure | None = None  # of the operation on it
         self._sentence = ""
 
+    def _add_line(self, line: str) -> None:
+        self._sentence = f"{self._sentence} {line}".lstrip()
+
     def svg(self) -> str:
         """Return the picture as SVG, sharp at any size."""
         if self._figure is None:
-            return write_svg(self.picture)
+            lines = wrap(self._sentence, NOTE_CHARS)
+            notes = (Swatch("note", "", line) for line in lines)
+            legend = *self.picture.hop_legend, *notes
+            return write_svg(self.picture._replace(hop_legend=legend))
         return call_svg(self.picture, self._figure, self._sentence)
 
     def to_pyvis(self) -> Any:
@@ -286,7 +297,9 @@ class Still(Drawn):
 
     @property
     def _caption(self) -> str:
-        return self._sentence or self.picture.caption
+        if self._figure is not None:
+            return self._sentence or self.picture.caption
+        return ". ".join(filter(None, [self.picture.caption, self._sentence]))
 
     def html(self) -> str:
         """Return the overlay and the route as a page to drag and zoom, about 220 KB."""

@@ -498,6 +498,19 @@ class Session:
             desk.history.append(HistoryLine(outcome.ended_s, outcome.text, outcome.ok))
         if follower is not None:
             self._follow(follower)
+        self._tell_silent_call()
+
+    def silent_line(self) -> str:
+        """Return the line on the latest call, if that has sent nothing."""
+        return str(self._state.get("silent", ""))
+
+    def _tell_silent_call(self) -> None:
+        director = self.controller.director
+        line = director.silent_line() if director else ""
+        with self._lock:
+            if line != self.silent_line():
+                self._state["silent"] = line
+                self.broadcast({"type": "about", "changes": {"silent": line}})
 
     def _follow(self, follower: Follower) -> None:
         """Poll an operation until it is complete, which ends the hosts' logging."""
@@ -520,6 +533,7 @@ class Session:
                 return
             if (follower := director.follower) and (report := director.latest_report()):
                 self._show_report(follower, report, 0.0)
+            self._tell_silent_call()
 
     def _show_report(self, follower: Follower, report: Report, now_s: float) -> None:
         before, _, shown = self._followed

@@ -51,8 +51,8 @@ class Player {
   // Other traffic would hide the picture of an operation, and is of another time than its steps.
   get hidesTraffic() { return !this.isAtRest || (this.hops.length > 0 && (this.view.figure.isShown || this.pictures.isOfOperation) && this.view.isLive); }
 
-  // The sentence, with what has happened to the cluster since.
-  get summary() { return [this.sentence, this.cost && this.view.about.since].filter(Boolean).join(" "); }
+  // The sentence, with what has happened to the cluster since, and a later call that sent nothing.
+  get summary() { return [this.sentence, this.cost && this.view.about.since, this.cost && this.view.about.silent].filter(Boolean).join(" "); }
 
   // The hop that the reader has stepped to or points at.
   get current() { return this.hops[(this.pointed ?? (this.isStepping ? this.count : 0)) - 1]; }

@@ -134,6 +134,7 @@ class View {
 
   onAbout({ changes }) {
     if (!this.about) return;
+    const wasSilent = this.about.silent;
     Object.assign(this.about, changes);
     Object.assign(this.colors, changes.message_colors);
     if (!this.stage) return;
@@ -143,7 +144,9 @@ class View {
     if (changes.speed) this.timeline.speed = changes.speed;
     if ("flights" in changes || "now_s" in changes) this.pulses.setFlights(this.about);
     if (changes.since) this.player?.rest(); // a step shows the past, which would hide the news
-    if ("is_running" in changes || "since" in changes) this.chrome();
+    if ("silent" in changes && wasSilent && this.said === wasSilent) this.say("");
+    if (changes.silent && !this.player?.cost) this.say(changes.silent); // else it follows the sentence
+    if ("is_running" in changes || "since" in changes || "silent" in changes) this.chrome();
     this.wake();
   }
 

@@ -114,5 +114,6 @@ DESCRIPTIONS = {
         service="p2pkit.systems.bitcoin.cli:prepare",
         wire="p2pkit.systems.bitcoin.wire:WIRE",
         layers="p2pkit.observe.capture.layers.bitcoin:Bitcoin",
+        _maintenance=("p2pkit.systems.bitcoin",),
     )
 }

@@ -266,6 +266,7 @@ _TRACKER = Description(
     colors=("Announce", "Announced", "Connect", "Connected"),
     wire="p2pkit.systems.bittorrent.wire:TRACKER",
     layers="scapy.packet:Raw",
+    _maintenance=("p2pkit.systems.bittorrent",),
 )
 
 DESCRIPTIONS = {
@@ -300,6 +301,7 @@ DESCRIPTIONS = {
         service="p2pkit.systems.bittorrent.cli:prepare",
         wire="p2pkit.systems.bittorrent.wire:WIRE",
         layers="p2pkit.observe.capture.layers.bittorrent:BitTorrent",
+        _maintenance=("p2pkit.systems.bittorrent", "p2pkit.protocols.kademlia"),
     ),
     Tracker: _TRACKER,
     Announcer: replace(

@@ -135,5 +135,6 @@ DESCRIPTIONS = {
         service="p2pkit.systems.ipfs.cli:prepare",
         wire="p2pkit.systems.ipfs.wire:WIRE",
         layers="scapy.packet:Raw",
+        _maintenance=("p2pkit.systems.ipfs",),
     )
 }

@@ -160,6 +160,7 @@ DESCRIPTIONS = {
         tables=_route_tables,
         useful=of_class("Stem", "Tell"),
         colors=("Stem", "Tell"),
+        _maintenance=("p2pkit.systems.privacy",),
     ),
     Onion: Description(
         topic="Security and privacy",
@@ -193,5 +194,6 @@ DESCRIPTIONS = {
         useful=of_class("Cell", "Tell"),
         colors=("Cell", "Receipt", "Tell", "Key"),
         layout="circle",
+        _maintenance=("p2pkit.systems.privacy",),
     ),
 }

@@ -149,5 +149,6 @@ DESCRIPTIONS = {
         colors=("Write", "Read", "State", "Stamp"),
         service="p2pkit.systems.storage.cli:prepare",
         recovery=_recover,
+        _maintenance=("p2pkit.systems.storage",),
     )
 }

@@ -127,5 +127,6 @@ DESCRIPTIONS = {
         colors=("Store", "Fetch", "Fetched", "Probe"),
         service="p2pkit.systems.storage.cli:prepare",
         recovery=_recover,
+        _maintenance=("p2pkit.systems.storage",),
     )
 }

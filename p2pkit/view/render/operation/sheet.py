@@ -83,9 +83,17 @@ class Sheet:
         message = spot.message
         if message is None:
             return "caller"
-        if spot.name in self.story.finders and message.is_first:
+        if spot.name in self.story.finders and self._is_finding(message):
             return "result"
         return message.role
+
+    def _is_finding(self, message: StoryMessage) -> bool:
+        """Return whether a finder's result came of this visit; a walker makes many."""
+        if self.story.shape == "passed" and message.target == self.story.finders[0]:
+            leading = [sent for sent in self.story.messages if sent.leads]
+            if leading and leading[-1].target == message.target:
+                return message is leading[-1]
+        return message.is_first
 
     def is_prominent(self, spot: Spot) -> bool:
         """Return whether this is the caller or the first finder."""

@@ -1,0 +1,179 @@
+"""The lines on what a call leaves uncounted, on a silent call, and on a rumor."""
+
+import pytest
+
+from p2pkit import Cluster, measure_cost, protocols, textbook, watch
+from p2pkit.core import (
+    Heard,
+    Message,
+    MsgpackCodec,
+    P2PError,
+    Protocol,
+    as_maintenance,
+    as_shared,
+    present_cause,
+    working_for,
+)
+from p2pkit.core.description import Description
+from p2pkit.scenes.director import director
+from p2pkit.scenes.story_text import duration_text
+from tests.scenes.stories import final_report, watched
+from tests.view.command_runner import CommandRunner
+
+
+class Write(Message, frozen=True):
+    pass
+
+
+class Writer(Protocol):
+    codec = MsgpackCodec(Write)
+
+    def write(self):
+        self.ctx.send(self.contacts[0], Write())
+
+    def count(self):
+        return 7
+
+    def refuse(self):
+        raise P2PError("not today")
+
+    def tick(self):
+        self.ctx.after(1, self.tick)
+
+    def renew(self):
+        self.write()
+        as_maintenance(self.ctx.after(1, self.renew))
+
+    def once(self):
+        self.ctx.after(0.5, self.write)
+
+    async def slow_write(self):
+        self.write()
+        await self.sleep(1)
+
+    def receive(self, sender, message):
+        pass
+
+
+def test_only_a_timer_at_the_caller_or_at_a_reached_node_is_named():
+    named = []
+    for index in range(3):
+        with watched(Writer, 3) as cluster:
+            cluster.run.call(index, "tick", (), {})
+            cluster[0].write()
+            story = final_report(cluster).story
+        named.append("Not counted: messages of the timer tick" in story.sentence)
+        assert not story.is_lower_bound
+
+    assert named == [True, True, False]
+
+
+def test_a_timer_that_has_fired_before_the_end_is_named():
+    with watched(Writer, 2) as cluster:
+        cluster.run.call(0, "once", (), {})
+        cluster[0].slow_write()
+
+        assert "timer write (1 other message" in final_report(cluster).story.sentence
+
+
+def test_a_call_does_not_wait_for_the_maintenance_that_it_starts():
+    with watched(Writer, 2) as cluster:
+        cluster[0].renew()
+        story = final_report(cluster).story
+
+    assert (len(story.messages), story.notes) == (1, [])
+
+
+def test_rejects_a_function_in_place_of_its_timer():
+    with pytest.raises(TypeError, match=r"ctx\.after"):
+        as_maintenance(print)
+
+
+def test_a_subclass_inherits_what_is_maintenance_but_its_own_timer_is_named():
+    class Cached(protocols.Kademlia):
+        description = Description()
+        tick = Writer.tick
+
+    notes = []
+    with watched(Cached, 4) as cluster:
+        for _ in range(2):
+            cluster[0].lookup(1)
+            notes.append(final_report(cluster).story.uncounted)
+            cluster.run.call(1, "tick", (), {})
+
+    assert notes[0] == ""
+    assert "messages of the timer tick (" in notes[1]
+
+
+class Flusher(Writer):
+    def __init__(self, ctx, config):
+        super().__init__(ctx, config)
+        self._queue = []
+        as_shared(self.spawn(self._flush()), lambda: self._queue)
+
+    def enqueue(self, count):
+        self._queue += [present_cause(self.ctx)] * count
+
+    async def _flush(self):
+        while True:
+            await self.sleep(0.05)
+            if self._queue:
+                with working_for(self.ctx, self._queue.pop(0)):
+                    self.write()
+
+
+@pytest.mark.sockets
+@pytest.mark.slow
+def test_a_cost_waits_for_its_own_part_of_a_background_methods_queue():
+    with Cluster(Flusher, 2, 1, progress="none").wait_ready() as cluster:
+        cluster[0].enqueue(5)
+        with measure_cost(cluster, source="tap") as cost:
+            cluster[0].enqueue(3)
+
+    assert (len(cost.packets), cost.notes, cost.is_lower_bound) == (3, [], False)
+
+
+@pytest.mark.parametrize(
+    "backend",
+    [{"carrier": "virtual"}, pytest.param({"processes": 1}, marks=pytest.mark.sockets)],
+)
+def test_a_silent_call_gets_a_line_and_leaves_the_route(backend):
+    with Cluster(Writer, 2, progress="none", **backend).wait_ready() as cluster:
+        view = watch(cluster, where="still")
+        cluster[1].count()
+        assert "count sent no message; it returned 7." in view.still().svg()
+        cluster[0].write()
+        final_report(cluster)
+        assert "count" not in repr(view.still())
+        with pytest.raises(P2PError):
+            cluster[1].refuse()
+        still = view.still()
+
+    assert repr(still).startswith("<Still: n00's write reached 1 of 1 other")
+    assert "n01's refuse sent no message; it failed (not today)." in repr(still)
+    assert "step-1" in still.html()
+
+
+def test_a_live_view_tells_of_a_silent_call_and_of_the_timer_at_its_node():
+    with Cluster(Writer, 2, carrier="virtual").wait_ready() as cluster:
+        session = CommandRunner(cluster).session
+        cluster[0].once()
+        session.catch_up()
+        assert "n00's once sent no message so far" in session.silent_line()
+        cluster[0].count()
+        session.catch_up()
+
+        assert "7. Not counted: messages of the timer write" in session.silent_line()
+        assert director(cluster).latest_report() is None
+        session.close()
+
+
+@pytest.mark.parametrize("kind", [textbook.Rumor, protocols.Rumor])
+def test_a_rumor_is_told_by_its_text_and_its_time_to_spread(kind):
+    with watched(kind, 12) as cluster:
+        cluster[3].publish(b"news")
+        sentence = final_report(cluster).story.sentence
+
+    first, *_, last = cluster.trace.of(Heard)
+    took = duration_text(last.at_s - first.at_s)
+    assert sentence.endswith(f"; “news” took {took} to spread.")
