@@ -24,7 +24,12 @@ class Stated:
 
     def __call__(self) -> list[tuple[int, float]]:
         """Return them as `share_timer` takes them."""
-        return [(cause, 0.0) for cause in self.causes()]
+        causes = list(self.causes())
+        is_valid = all(isinstance(cause, int) for cause in causes)
+        validate(
+            is_valid, "each must be a number from present_cause", causes, TypeError
+        )
+        return [(cause, 0.0) for cause in causes]
 
 
 def node_of(ctx: object) -> Node | None:

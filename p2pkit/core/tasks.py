@@ -547,7 +547,7 @@ class Tasks:
         """
         for task in self.running:
             if stated := stated_of(task):
-                yield from stated.causes()
+                yield from (cause for cause, _ in stated())
                 continue
             match task._awaited:
                 case AsyncTask(parent=caller):

@@ -144,7 +144,7 @@ class JoinedLog:
         self.standing: list[LogEntry] = []
         self.end: LogEntry | None = None
         self.looks_until_s = inf  # later ones were not read
-        self.class_error = ""  # of its `Description.useful`
+        self.class_error = ""  # the note on one
         self.skew_s = ROUNDING_S if run.is_virtual else MAX_SKEW_S
         self._listener_of = cache(run.frame_builder.names.of_address)
         self._clients: dict[Address, str] = {}  # the nodes behind ephemeral ports

@@ -86,7 +86,7 @@ def gap_notes(gaps: Collection[str], class_error: str = "") -> list[str]:
     """Return the sentences for some keys of `GAPS`, and for an error of the class."""
     notes = [note for gap, note in GAPS.items() if gap in gaps]
     if class_error:
-        notes.append(f"Not classified: its Description.useful raised {class_error}.")
+        notes.append(class_error)
     return notes
 
 

@@ -89,6 +89,19 @@ def test_rejects_a_function_in_place_of_its_timer():
         as_maintenance(print)
 
 
+def test_causes_that_are_no_numbers_get_a_note():
+    class Mistaken(Writer):
+        def share(self):
+            as_shared(self.ctx.after(1, self.write), lambda: ["item"])
+            self.write()
+
+    with watched(Mistaken, 2) as cluster:
+        cluster[0].share()
+        [note] = final_report(cluster).story.notes
+
+    assert "as_shared raised TypeError: each must be a number" in note
+
+
 def test_a_subclass_inherits_what_is_maintenance_but_its_own_timer_is_named():
     class Cached(protocols.Kademlia):
         description = Description()

@@ -60,7 +60,7 @@ Way = Literal[
     "event",
     "look",
     "no more looks",
-    "class error",  # its `Description.useful` has raised
+    "class error",  # a function that the class has given for the log has raised
     "ended",  # the log is ``full``, or its time is up
 ]
 
@@ -199,10 +199,10 @@ class CauseLog:
             self._log_looks()
         if not self._is_stopped:
             self._log_standing()
+        due = self._due_at_end if self._is_stopped else self._due()
         entries = self._entries
         self._entries = []
         self._sending = None
-        due = self._due_at_end if self._is_stopped else self._due()
         streams = self._streams_at_end if self._is_stopped else self._streams()
         return LogPart(self.cause, next(iter(self._nodes), ""), entries, due, streams)
 
@@ -278,7 +278,9 @@ class CauseLog:
         try:
             return bool(useful(message))
         except Exception as error:  # noqa: BLE001  # a tap must not raise
-            self._log(node.name, "class error", Crashed.of(error).error, None)
+            problem = Crashed.of(error).error
+            note = f"Not classified: its Description.useful raised {problem}."
+            self._log(node.name, "class error", note, None)
             return None
 
     def _log_receipt(self, name: str, sender: Address, data: bytes) -> None:
@@ -334,10 +336,19 @@ class CauseLog:
 
     def _due(self) -> list[Due]:
         earliest: dict[tuple[str, int], tuple[float, Work]] = {}
-        for name, cause, at_s, work in self._pending():
-            key = name, cause & ~VIA_TIMER
-            if key not in earliest or at_s < earliest[key][0]:
-                earliest[key] = at_s, work
+        try:
+            for name, cause, at_s, work in self._pending():
+                key = name, cause & ~VIA_TIMER
+                if key not in earliest or at_s < earliest[key][0]:
+                    earliest[key] = at_s, work
+        except Exception as error:  # noqa: BLE001  # in the class's own function
+            problem = Crashed.of(error).error
+            note = (
+                f"Not awaited: timers, since the causes of as_shared raised {problem}."
+            )
+            self._entries.append(
+                LogEntry(self._now(), "", "class error", 0, note, None)
+            )
         return [Due(*key, *first) for key, first in earliest.items()]
 
     def _pending(self) -> Iterator[tuple[str, int, float, Work]]:

@@ -70,13 +70,15 @@ def test_each_walker_has_a_lane():
     assert len(visits) == sum(flight.kind == "Query" for flight in flights)
 
 
-def test_a_long_lane_names_its_last_node():
+@pytest.mark.parametrize(("ttl", "named"), [(60, 60), (400, 1)])
+def test_a_long_walk_is_one_path_that_names_at_least_its_last_node(ttl, named):
     with start(RandomWalk, 16) as cluster:
-        svg, flights = draw(cluster, lambda: cluster[3].search("x", walkers=1, ttl=60))
+        svg, flights = draw(cluster, lambda: cluster[3].search("x", walkers=1, ttl=ttl))
 
     steps = [flight for flight in flights if flight.kind == "Query"]
     names = svg.findall(".//*[@data-node][@data-step]/{*}text")
-    assert [name.text for name in names] == [steps[-1].target]
+    assert len(svg.findall(".//*[@data-node][@data-step]")) == len(steps)
+    assert [name.text for name in names] == [step.target for step in steps[-named:]]
 
 
 def test_a_copy_in_flight_is_not_counted_as_a_repeat():

@@ -371,8 +371,10 @@ def _draw_winding(sheet: Sheet) -> bool:
         if message.role == "lost":
             middle = (before.x + spot.x) / 2, (before.y + spot.y) / 2
             sheet.mark(message, symbol(*middle, 6, "lost"))
-    for spot in spots:
-        sheet.node(spot, room=0)
+    *passed, last = spots
+    for spot in passed:
+        sheet.node(spot)
+    sheet.node(last, room=sheet.width - last.x - radius)
     return True
 
 
