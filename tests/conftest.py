@@ -20,6 +20,7 @@ pytest_plugins = [
     "tests.support.processors",
     "tests.support.recorders",
     "tests.support.selection",
+    "tests.support.strict_log",
 ]
 
 # The same examples every time, so that failures are reproducible; a failing example is

@@ -550,10 +550,11 @@ class Cluster:
         run = self.run
         start = partial(run.call_for_user, is_batch=True)
         batch = MeasuredBatch if run.watching.operations.is_measuring else CallBatch
-        done = batch(start, calls).run(run.carrier, in_flight, limit_s)
-        if return_errors:
-            return [future.exception() or future.result() for future in done]
-        return [future.result() for future in done]
+        with run.explainer:
+            done = batch(start, calls).run(run.carrier, in_flight, limit_s)
+            if not return_errors:
+                return [future.result() for future in done]
+        return [run.explainer.outcome_of(future) for future in done]
 
     def now(self) -> float:
         """Return the seconds since the run began."""

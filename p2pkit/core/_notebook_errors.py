@@ -1,13 +1,15 @@
 """How a notebook shows a mistake that we have diagnosed: the user's lines, and why.
 
 IPython asks an exception for ``_render_traceback_``, and shows any other in full.
+It also asks for ``%tb`` and after ``%xmode Verbose``, which get the full traceback.
 """
 
 import linecache
 import sys
 import traceback
 from functools import partial
-from typing import TypeVar
+from types import TracebackType
+from typing import Any, NamedTuple, TypeVar
 
 E = TypeVar("E", bound=BaseException)
 
@@ -19,8 +21,57 @@ _LIBRARIES = {"p2pkit", "IPython", *sys.stdlib_module_names} - {"__main__"}
 
 def diagnosed(error: E) -> E:
     """Return a built-in exception that a notebook shows as it shows a `P2PError`."""
-    vars(error)["_render_traceback_"] = partial(short_traceback, error)
+    vars(error)["_render_traceback_"] = partial(render_traceback, error)
     return error
+
+
+class _Fold(NamedTuple):
+    """An error's traceback before and after the machinery's frames were removed."""
+
+    full: TracebackType | None = None
+    folded: TracebackType | None = None
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return _Fold, ()  # a traceback cannot be pickled
+
+
+def replace_traceback(error: BaseException, folded: TracebackType | None) -> None:
+    """Give an error a shorter traceback; under IPython, also keep the full one."""
+    if _shell() is not None:
+        vars(error)["_fold"] = _Fold(_full_traceback(error), folded)
+    error.__traceback__ = folded
+
+
+def _full_traceback(error: BaseException) -> TracebackType | None:
+    fold = vars(error).get("_fold", _Fold())
+    callers = []  # the frames that the error has passed since it was folded
+    entry = error.__traceback__
+    while entry is not None and entry is not fold.folded:
+        callers.append(entry)
+        entry = entry.tb_next
+    return chain_entries(callers, fold.full if entry is fold.folded else None)
+
+
+def chain_entries(
+    entries: list[TracebackType], rest: TracebackType | None = None
+) -> TracebackType | None:
+    """Return a new traceback of these entries, outermost first, and then `rest`."""
+    for entry in reversed(entries):
+        rest = TracebackType(rest, entry.tb_frame, entry.tb_lasti, entry.tb_lineno)
+    return rest
+
+
+def render_traceback(error: BaseException) -> list[str]:
+    """Return the lines that IPython shows for an error."""
+    shell = _shell()
+    if shell is None:
+        return short_traceback(error)
+    formatter = shell.InteractiveTB
+    is_shown_again = sys.exception() is not error  # ``%tb`` comes after its handling
+    if is_shown_again or formatter.mode == "Verbose":
+        full = _full_traceback(error)
+        return list(formatter.structured_traceback(type(error), error, full))
+    return short_traceback(error)
 
 
 def short_traceback(error: BaseException, causes: int = MAX_CAUSES) -> list[str]:
@@ -50,7 +101,11 @@ def _user_lines(error: BaseException) -> list[str]:
 
 def _place(file: str) -> str:
     """Return a file as IPython names it, such as ``Cell In[3]``."""
-    ipython = sys.modules.get("IPython")
-    shell = ipython and ipython.get_ipython()
+    shell = _shell()
     name = shell and shell.compile.format_code_name(file)
     return " ".join(name or ("File", file))
+
+
+def _shell() -> Any:
+    ipython = sys.modules.get("IPython")
+    return ipython and ipython.get_ipython()

@@ -18,7 +18,7 @@ from typing import Any, ClassVar, Literal, Protocol
 import msgspec
 
 from p2pkit.core.addresses import Address, Contact
-from p2pkit.core.errors import LocalProtocolError, RemoteProtocolError
+from p2pkit.core.errors import LocalProtocolError, RemoteProtocolError, about_dead_node
 from p2pkit.core.events import Crashed, Dropped, Event, Record, detached
 from p2pkit.core.message import Framing, LengthPrefix
 from p2pkit.core.rewording import RewordedDict
@@ -40,6 +40,11 @@ MAX_STREAMS = 1024
 
 VIA_TIMER = 1
 """The bit of a node's `cause` that is set while a timer's callback runs."""
+
+USE_ADDRESS = "pass a (host, port) pair, such as self.contacts[0] or contact.address"
+
+LOST_TRAFFIC = "traffic: "
+"""How a `Dropped` event begins for a message that exceeded a limit of the drivers."""
 
 _CAPACITY_REMEDIES = {
     "write queue full": f"over {WRITE_QUEUE_BYTES >> 20} MiB waited for one peer, so "
@@ -231,7 +236,7 @@ class Node:
         self.fault_rng: Any = LazyRng(driver.seed, name, "faults")  # for its packets
         self._expedited: tuple[NodeTimer, ...] = ()
         self._counters = Counters()
-        self._drops: tuple[Dropped, ...] = ()  # the kinds already recorded
+        self._drops: tuple[tuple[str, str], ...] = ()  # the kinds already recorded
         self.sent = Tallies(self._counters.sent)
         self.received = Tallies(self._counters.received)
 
@@ -321,9 +326,10 @@ class Node:
     def emit(self, event: Event) -> None:
         """Count an event and pass it to `on_record` with the time and node name."""
         if type(event) is Dropped:
-            if event in self._drops:
+            kind = event._kind()
+            if kind in self._drops:
                 return
-            self._drops += (event,)
+            self._drops += (kind,)
         self._counters.events += 1
         if self._driver.on_record is not None:
             record = Record(self._driver.now(), self.name, detached(event))
@@ -333,7 +339,13 @@ class Node:
         """Count a drop; one at a limit of the driver also emits `Dropped`."""
         self._counters.drop(reason)
         if remedy := _CAPACITY_REMEDIES.get(reason):
-            self.emit(Dropped(f"traffic: {reason}", remedy))
+            self.emit(Dropped(LOST_TRAFFIC + reason, remedy))
+
+    def _report_uncallable(self, call: object) -> None:
+        """Report a timer that was given something other than a function."""
+        what = f"a timer whose callback is of type {type(call).__name__}"
+        remedy = "write ctx.after(seconds, self.method), without () after the method"
+        self.emit(Dropped(what, remedy))
 
     def lose(self, peer: Address, data: bytes, reason: str) -> None:
         """Count and report a message dropped before it was sent or delivered."""
@@ -434,7 +446,7 @@ class Node:
     def _require_alive(self, what: str) -> None:
         if self.state is NodeState.DEAD:
             reason = f"{self.name} is dead and cannot be {what}: add it again"
-            raise LocalProtocolError(reason)
+            raise about_dead_node(LocalProtocolError(reason), self.name)
 
     def _release_address(self, *, abrupt: bool) -> None:
         """Release the address; the driver's part of `kill` and `stop`."""
@@ -453,13 +465,13 @@ class DropWarnings:
     """Logs one warning for each kind of `Dropped` event, whichever nodes emit it."""
 
     def __init__(self) -> None:
-        self._kinds: set[Dropped] = set()
+        self._kinds: set[tuple[str, str]] = set()
 
     def on_record(self, record: Record) -> None:
         """Log the record through the ``p2pkit`` logger if it is a new kind of drop."""
         event = record.event
-        if type(event) is Dropped and event not in self._kinds:
-            self._kinds.add(event)
+        if type(event) is Dropped and event._kind() not in self._kinds:
+            self._kinds.add(event._kind())
             text = "%s dropped %s; %s (further drops of this kind are not logged)"
             log = logging.getLogger("p2pkit")
             log.warning(text, record.node, event.what, event.remedy)

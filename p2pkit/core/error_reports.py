@@ -6,9 +6,10 @@ import sysconfig
 import traceback
 from collections.abc import Callable
 from functools import wraps
-from types import FrameType, TracebackType
+from types import FrameType
 from typing import Any, TypeVar, cast
 
+from p2pkit.core._notebook_errors import chain_entries, replace_traceback
 from p2pkit.core.errors import P2PError
 
 F = TypeVar("F", bound=Callable[..., Any])
@@ -95,10 +96,7 @@ def fold_traceback(error: BaseException) -> None:
         if not entry.tb_frame.f_code.co_filename.startswith(_MACHINERY):
             kept.append(entry)
         entry = entry.tb_next
-    folded = None
-    for link in reversed(kept):
-        folded = TracebackType(folded, link.tb_frame, link.tb_lasti, link.tb_lineno)
-    error.__traceback__ = folded
+    replace_traceback(error, chain_entries(kept))
 
 
 def folds_traceback(function: F) -> F:

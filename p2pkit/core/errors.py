@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from reprlib import Repr
 from typing import Any, Self
 
-from p2pkit.core._notebook_errors import short_traceback
+from p2pkit.core._notebook_errors import render_traceback
 
 
 class P2PError(Exception):
@@ -17,7 +17,7 @@ class P2PError(Exception):
     definite: bool = True
 
     def _render_traceback_(self) -> list[str]:
-        return short_traceback(self)
+        return render_traceback(self)
 
 
 class ProtocolError(P2PError):
@@ -89,6 +89,12 @@ class CrashWarning(UserWarning):
 
 class InvariantViolated(AssertionError):
     """An invariant does not hold: a bug in p2pkit, or one that a lab demonstrates."""
+
+
+def about_dead_node(error: P2PError, name: str) -> P2PError:
+    """Mark an error, so that a cluster adds why the node of this name has died."""
+    vars(error)["_dead_node"] = name
+    return error
 
 
 MAX_REPR_LENGTH = 100

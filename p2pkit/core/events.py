@@ -122,6 +122,12 @@ class NoSocketLeft(Event, frozen=True):
     why: str  # the limit, and what to do about it
 
 
+MAX_MESSAGE_LENGTH = 500
+"""Maximum characters of an error's message in a `Dropped` event."""
+
+_ERROR_LABEL = "\nThe error: "
+
+
 class Dropped(Event, frozen=True):
     """A protocol dropped a user's data, usually at a capacity, outside of any call.
 
@@ -140,6 +146,14 @@ class Dropped(Event, frozen=True):
 
     what: str
     remedy: str
+
+    def _with_error(self, error: Exception) -> Dropped:
+        """Add an error's message, which may vary and so is not a part of the kind."""
+        message = str(error)[:MAX_MESSAGE_LENGTH]
+        return Dropped(self.what, f"{self.remedy}{_ERROR_LABEL}{message}")
+
+    def _kind(self) -> tuple[str, str]:
+        return self.what, str(self.remedy).partition(_ERROR_LABEL)[0]
 
 
 class Crashed(Event, frozen=True):

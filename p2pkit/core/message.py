@@ -16,7 +16,12 @@ import msgspec
 
 from p2pkit.core.addresses import Contact, Id
 from p2pkit.core.complete_graph import Others
-from p2pkit.core.errors import FrameTooLarge, LocalProtocolError, RemoteProtocolError
+from p2pkit.core.errors import (
+    FrameTooLarge,
+    LocalProtocolError,
+    RemoteProtocolError,
+    brief,
+)
 
 
 class Message(msgspec.Struct, frozen=True, tag=True):
@@ -135,6 +140,9 @@ class MsgpackCodec:
     """
 
     def __init__(self, *types: type[Message], max_bytes: int = 1200) -> None:
+        if any(isinstance(kind, list | tuple | set) for kind in types):
+            reason = "give each class as an argument, as in MsgpackCodec(Hello, Bye)"
+            raise TypeError(reason)
         self.max_bytes = max_bytes
         self.types = types
         self._has_requests = any(
@@ -190,7 +198,7 @@ class MsgpackCodec:
             If it exceeds `max_bytes`, or its class is not one of `types`.
         """
         if type(message) not in self._known:
-            raise LocalProtocolError(self._unknown_type_error(type(message).__name__))
+            raise LocalProtocolError(self._unknown_type_error(message))
         try:
             data = self._encode(message)
         except OverflowError:
@@ -198,7 +206,9 @@ class MsgpackCodec:
         if len(data) > self.max_bytes:
             reason = (
                 f"a {type(message).__name__} of {len(data)} bytes is longer than the "
-                f"{self.max_bytes} that one message may have"
+                f"{self.max_bytes} that one message may have: send less, or raise "
+                "max_bytes in the class's MsgpackCodec. For more than a few thousand "
+                'bytes, also use streams, with carrier = "stream"'
             )
             raise LocalProtocolError(reason)
         # Only the sender can tell a mistake from corruption or an attack.
@@ -222,7 +232,16 @@ class MsgpackCodec:
         )
         raise OverflowError(reason)
 
-    def _unknown_type_error(self, name: str) -> str:
+    def _unknown_type_error(self, message: object) -> str:
+        if isinstance(message, type):
+            name = message.__name__
+            return f"{name} is a class, not a message: send {name}(...)"
+        name = type(message).__name__
+        if type(message).__module__ == "builtins":
+            return (
+                f"{brief(message)} is not one of this protocol's messages: write "
+                "send(peer, message), with an instance of a class in its codec"
+            )
         names = [kind.__name__ for kind in self.types]
         if name in names:
             return (

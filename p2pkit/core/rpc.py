@@ -40,6 +40,9 @@ MAX_STEPS = 1000
 MAX_KNOWN_IDS = 256
 """Maximum peers whose ids a node remembers for the steps that it records."""
 
+LOST_ANSWER = "its answer to "
+"""How a `Dropped` event begins for a request that a failure has left unanswered."""
+
 _ANY_TID = bytes(4)
 
 
@@ -124,14 +127,16 @@ class Rpc:
         except LocalProtocolError as error:
             if type(reply) not in getattr(self._protocol.codec, "types", ()):
                 raise  # a bug in the class, unlike a reply that is too long
-            self._abandon(request, error)
+            what = LOST_ANSWER + type(request).__name__
+            remedy = "return a reply that can be sent"
+            self._protocol._async_tasks.note_failure(what, error, remedy)
 
     def _abandon(self, request: Any, error: P2PError) -> None:
         """Leave a request unanswered; report why, unless it is an ordinary failure."""
         if isinstance(error, RemoteProtocolError):
             raise error  # the driver counts it
         if not isinstance(error, RequestTimeout | PeerUnreachable | Canceled):
-            what = f"its answer to {type(request).__name__}"
+            what = LOST_ANSWER + type(request).__name__
             self._protocol._async_tasks.note_failure(what, error)
 
     def _on_reply(self, sender: Address, reply: Reply) -> None:
@@ -275,7 +280,9 @@ def _time_out(
         f"{timeout_s:g} s: it is down, a message was lost, or its receive did not "
         "return a Reply"
     )
-    call.fail(RequestTimeout(reason))
+    error = RequestTimeout(reason)
+    vars(error)["_unanswered"] = address, request.__name__  # a cluster may know why
+    call.fail(error)
 
 
 def _hop_of(peer_id: int, steps: list[Step]) -> int:

@@ -571,17 +571,23 @@ class Tasks:
         del self.unread[call]
         if not isinstance(call.error, P2PError):
             raise call.error
+        if call.is_claimed and not call.is_awaited:
+            return  # a callback has received the error, as for a caller outside
         self.note_failure(f"an unused call of {call.verb}", call.error)
         if isinstance(call.error, RemoteProtocolError):  # the driver counts it
             self.protocol.ctx.after(0.0, partial(_raise, call.error))
 
-    def note_failure(self, what: str, error: Exception) -> None:
+    def note_failure(
+        self,
+        what: str,
+        error: Exception,
+        remedy: str = "catch that error if it is expected",
+    ) -> None:
         """Report, without a crash, an error that has no one to receive it."""
         failure = f"{what}, which failed with {type(error).__name__}"
-        remedy = "catch that error if it is expected"
         if place := user_line(error):
             remedy = f"{remedy}; it was raised {place}"
-        self.protocol.ctx.emit(Dropped(failure, remedy))
+        self.protocol.ctx.emit(Dropped(failure, remedy)._with_error(error))
 
     def refuse_asyncio(self) -> NoReturn:
         """Crash the node, as a task of asyncio awaits one of its operations."""

@@ -25,7 +25,8 @@ from p2pkit.core import (
 )
 from p2pkit.core._attributes import note_initial_attributes
 from p2pkit.core.addresses import OUTSIDE_CLUSTER, require_confined
-from p2pkit.core.driver import NodeTimer, OnRecord, seeded
+from p2pkit.core.driver import USE_ADDRESS, NodeTimer, OnRecord, seeded
+from p2pkit.core.errors import brief
 from p2pkit.faults import Plan
 from p2pkit.net import streams
 from p2pkit.net._clocks import Epoch, wall_offset_s
@@ -438,8 +439,13 @@ class TrafficFilter:
         """
         if self.confined is not None:
             return self.confined.find(to)
-        host, port = to
-        if not (0 < port < 65_536 and is_allowed_ip(host, outside=self.outside)):
+        try:
+            host, port = to
+            is_port = 0 < port < 65_536
+        except (TypeError, ValueError) as error:
+            reason = f"{brief(to)} is not an address: {USE_ADDRESS}"
+            raise type(error)(reason) from None
+        if not (is_port and is_allowed_ip(host, outside=self.outside)):
             return None
         if len(self.admitted) >= MAX_SEEN:
             self.admitted.clear()

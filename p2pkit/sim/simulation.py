@@ -18,6 +18,7 @@ from zlib import crc32
 from p2pkit.core import (
     Address,
     Contact,
+    Dropped,
     Event,
     FrameTooLarge,
     LocalProtocolError,
@@ -37,6 +38,7 @@ from p2pkit.core.driver import (
     MAX_DATAGRAM_BYTES,
     MAX_STREAMS,
     RECEIVE_BUFFER_BYTES,
+    USE_ADDRESS,
     WRITE_QUEUE_BYTES,
     LazyRng,
     NodeTimer,
@@ -487,8 +489,12 @@ class Scheduler:
 
     def _report_no_listener(self, sender: Address, to: Address, data: bytes) -> None:
         node = self.listeners.get(sender)
-        if node is not None:
-            node.report_lost(to, data, "no listener")
+        if node is None:
+            return
+        if not isinstance(to, tuple):  # on sockets, `send` raises
+            what = f"a message to a peer of type {type(to).__name__}"
+            node.emit(Dropped(what, USE_ADDRESS))
+        node.report_lost(to, data, "no listener")
 
 
 def _claim_address(
@@ -667,6 +673,8 @@ class SimContext:
     def after(self, delay_s: float, call: Callable[[], None]) -> NodeTimer:
         scheduler = self._scheduler
         node = self._node
+        if not callable(call):
+            node._report_uncallable(call)
         due_s = scheduler.now_s + (delay_s / node.pace if delay_s > 0 else 0.0)
         return scheduler.call_at(due_s, call, node)
 

@@ -537,3 +537,27 @@ def test_a_diagnosed_error_shows_the_users_own_error_before_it(kernel):
     shown = r"(?s)in look_up.*KeyError: 'ann'.*look_up\(\).*P2PError: no such user$"
     with pytest.raises(CellError, match=shown):
         kernel.run(cell)
+
+
+@pytest.mark.parametrize("line", ["net[0].inspect()", "net[7]"])
+def test_ipython_gives_the_full_traceback_on_request(kernel, line):
+    def shown(cell):
+        with pytest.raises(CellError) as raised:
+            kernel.run(cell)
+        return str(raised.value)
+
+    kernel.run('net = small(Quiet, "virtual"); net.kill(0)')
+    short = shown(line)
+    again = shown("%tb")
+    kernel.run("%xmode Verbose")
+    try:
+        verbose = shown(line)
+    finally:
+        kernel.run("%xmode Context")
+
+    assert "run.py" not in short
+    for full in (again, verbose):
+        assert line in full
+        assert "run.py" in full
+    assert "run.py" not in shown(line)
+    kernel.run("net.close()")

@@ -98,6 +98,8 @@ class Method:
             if index >= has_self
             or parameter.kind is parameter.VAR_POSITIONAL  # *args of a decorator
         ]
+        first = next(iter(signature.parameters), "")
+        self._may_lack_self = has_self and first != "self"
         self._signature = signature.replace(parameters=self.parameters)
         is_plain = all(
             parameter.kind is parameter.POSITIONAL_OR_KEYWORD
@@ -152,6 +154,8 @@ class Method:
         except TypeError as error:
             names = ", ".join(parameter.name for parameter in self.parameters)
             reason = f"{self.name}({names}): {error}"
+            if self._may_lack_self and "too many" in reason:
+                reason += "; is self missing as the method's first parameter?"
             raise diagnosed(TypeError(reason)) from None
         mismatches = []
         for name, value in bound.arguments.items():

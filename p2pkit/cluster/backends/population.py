@@ -46,6 +46,7 @@ from p2pkit.core import (
     TransportError,
 )
 from p2pkit.core.context import done
+from p2pkit.core.errors import about_dead_node
 from p2pkit.core.state import details_of, state_of
 from p2pkit.faults import Link, NetworkModel, Plan, Rule
 from p2pkit.faults.nat import Home, Internet
@@ -164,6 +165,8 @@ class Population:
             calls.append(lambda: self.do(*command).then(partial(_forward, held)))
             return self._track(name, held)
         call = getattr(self._protocol(name, cause), verb)
+        if not callable(call):
+            call = partial(_raise_hidden_method, verb)
         copy = self._copy
         args = args and copy(args)
         kwargs = kwargs and copy(kwargs)
@@ -398,7 +401,7 @@ class Population:
         node = self.nodes[name]
         if node.state == "dead":
             reason = f"{name} is dead: restart it before calling it"
-            raise ClusterError(reason)
+            raise about_dead_node(ClusterError(reason), name)
         node.cause = cause
         return node.protocol
 
@@ -437,7 +440,7 @@ class Population:
         self.nodes[name]._run_expedited()
         if self.nodes[name].state == "dead":  # its code went on after a power failure
             reason = f"{name} died during the call"
-            raise ClusterError(reason)
+            raise about_dead_node(ClusterError(reason), name)
         return value
 
     def _track(self, name: str, operation: Operation[Any]) -> Operation[Any]:
@@ -601,6 +604,11 @@ def _shield(node: Node, argument: Any) -> Any:
             node.emit(Dropped(what, f"fix it: {Crashed.of(error).where}"))
 
     return call_back if callable(argument) else argument
+
+
+def _raise_hidden_method(verb: str, /, *_args: Any, **_kwargs: Any) -> None:
+    reason = f"the attribute self.{verb} hides the method {verb}: rename one of them"
+    raise TypeError(reason)
 
 
 def _forward(to: Operation[Any], ended: Operation[Any]) -> None:

@@ -14,14 +14,16 @@ from functools import partial
 from typing import Any
 
 from p2pkit.cluster.backends.carrier import HostRunner, require_outside_callback
+from p2pkit.cluster.control.explanations import ErrorExplainer
 from p2pkit.core import ControlLost, RequestTimeout
 
 
 class CallFutures:
     """The pending futures of one run."""
 
-    def __init__(self, carrier: HostRunner) -> None:
+    def __init__(self, carrier: HostRunner, explainer: ErrorExplainer) -> None:
         self.carrier = carrier
+        self.explainer = explainer
         self._pending: dict[CallFuture, bool] = {}
         self._wakeups: list[Future[None]] = []  # of the threads that let time pass
 
@@ -74,7 +76,7 @@ class CallFutures:
             if error is None:
                 future.set_result(result)
             else:
-                future.set_exception(error)
+                future.set_exception(self.explainer.explain(error))
         finally:
             threads.remove(threading.get_ident())
 
@@ -118,7 +120,7 @@ class CallFuture(Future[Any]):
                 f"a call has not ended after {limit_s:g} s of virtual time: pass a "
                 "longer timeout, or check the trace for the peer it is waiting for"
             )
-            raise RequestTimeout(reason)
+            raise self._owner.explainer.explain(RequestTimeout(reason))
         return 0
 
 

@@ -6,6 +6,7 @@ from concurrent.futures import Future
 from typing import Any
 
 from p2pkit.cluster.backends.carrier import HostRunner
+from p2pkit.cluster.control.explanations import ErrorExplainer
 from p2pkit.cluster.control.members import NodeRecord
 from p2pkit.core import ClusterError, RequestTimeout
 
@@ -27,14 +28,19 @@ class Hosts:
     """Sends commands to hosts, any of which may be paused or may have exited.
 
     `records` is the run's own list, which grows. `on_error` sees each `ClusterError`
-    that `result` raises for a host.
+    that `result` raises for a host, before `explainer` adds its cause.
     """
 
     def __init__(
-        self, carrier: HostRunner, records: list[NodeRecord], on_error: OnError
+        self,
+        carrier: HostRunner,
+        records: list[NodeRecord],
+        on_error: OnError,
+        explainer: ErrorExplainer,
     ) -> None:
         self.carrier = carrier
         self.records = records
+        self._explainer = explainer
         self._on_error = on_error
 
     def paused(self) -> set[int]:
@@ -130,6 +136,10 @@ class Hosts:
 
     def result(self, future: Future[Any], what: str, timeout_s: float) -> Any:
         """Wait for a future and return its result."""
+        with self._explainer:
+            return self._result(future, what, timeout_s)
+
+    def _result(self, future: Future[Any], what: str, timeout_s: float) -> Any:
         if not self.carrier.wait([future], timeout_s):
             late = f"{what} has not ended after {timeout_s:g} s"
             advice = (

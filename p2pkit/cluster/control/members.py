@@ -42,7 +42,8 @@ class NodeRecord:
         # Whether its bootstrap succeeded; see `ClusterRun.set_joined`
         self.joined = False
         self.crash: Crashed | None = None  # set if a bug in its class killed it
-        self.why_lost = ""  # why its process exited, if the node died of that
+        self.cause_of_death = ""  # a sentence, while it is dead
+        self.has_failed = False  # whether that cause is a crash or a lost process
         # Set while its process is paused
         self.paused_snapshot: NodeSnapshot | None = None
 
@@ -55,8 +56,16 @@ class NodeRecord:
     def state(self, state: str) -> None:
         self._state = state
         if state != "dead":
-            self.why_lost = ""
+            self.cause_of_death = ""
+            self.has_failed = False
         self._on_state(self)
+
+    def mark_dead(self, cause: str, *, has_failed: bool = False) -> None:
+        """Set the state to ``dead``; the first cause stays, as of a crash in `stop`."""
+        if not self.has_failed:
+            self.cause_of_death = cause
+            self.has_failed = has_failed
+        self.state = "dead"
 
     @property
     def is_attacker(self) -> bool:
@@ -71,10 +80,8 @@ class NodeRecord:
             raise ClusterError(self.with_cause(reason))
 
     def with_cause(self, reason: str) -> str:
-        """Return an error message about this node, and why it died if it was lost."""
-        if not self.why_lost:
-            return reason
-        return f"{reason}. Its host process is gone: {self.why_lost}"
+        """Return an error message about this node, and why it died if it is dead."""
+        return f"{reason}. {self.cause_of_death}" if self.cause_of_death else reason
 
     def on_process_exit(self, why: str) -> None:
         """Mark the node as dead, and keep the final wire counts of its process."""
@@ -87,7 +94,9 @@ class NodeRecord:
             self.exited_wire = self.exited_wire + final if self.exited_wire else final
         if self.state != "dead" and not self.is_exit_expected:
             self.has_exited_unexpectedly = True
-            self.why_lost = why
+            if why:
+                cause = f"{self.name}'s host process is gone: {why}"
+                self.mark_dead(cause, has_failed=True)
         self.state = "dead"
         self.paused_snapshot = None
         self.is_exit_expected = False

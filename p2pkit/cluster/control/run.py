@@ -30,6 +30,7 @@ from p2pkit.cluster.backends.carrier import (
 )
 from p2pkit.cluster.control import calls, members
 from p2pkit.cluster.control.calls import READ_ONLY_METHODS, UnknownVerb
+from p2pkit.cluster.control.explanations import ErrorExplainer
 from p2pkit.cluster.control.futures import CallFutures
 from p2pkit.cluster.control.hosts import COMMAND_TIMEOUT_S, Hosts, timeout_error
 from p2pkit.cluster.control.members import JoinedNodes, NodeRecord, Uptime
@@ -46,6 +47,7 @@ from p2pkit.core import (
     Counters,
     Crashed,
     CrashWarning,
+    Dropped,
     NoSocketLeft,
     P2PError,
     Record,
@@ -134,8 +136,11 @@ class ClusterRun:
         self.carrier = make_carrier(self._on_host_exit)
         self.carrier.on_counters = self._store_counters
         self.carrier.on_losses = self.trace._note_gap
-        self.hosts = Hosts(self.carrier, self.records, self._mark_reported)
-        self.futures = CallFutures(self.carrier)
+        self.explainer = ErrorExplainer(self.by_name, self._name_of)
+        self.hosts = Hosts(
+            self.carrier, self.records, self._mark_reported, self.explainer
+        )
+        self.futures = CallFutures(self.carrier, self.explainer)
         self.history = History(self.carrier.now)
         # Crashes not yet reported
         self.unreported_crashes: list[tuple[str, Crashed]] = []
@@ -273,6 +278,9 @@ class ClusterRun:
         node = self.by_name.get(name)
         return node if node is not None and node.name == name else None
 
+    def _name_of(self, address: Address) -> str:
+        return self.frame_builder.names.of_address(address)
+
     def current_task(self) -> HostConfig:
         """Return the `HostConfig` for a new host, with the current fault plan."""
         return self.task._replace(rules=self._current_rules(), link=self.link)
@@ -401,7 +409,7 @@ class ClusterRun:
         if is_alone:
             node.is_exit_expected = True
             self._signal(node, "kill")
-        node.state = "dead"
+        node.mark_dead(f"{node.name} was killed")
         node.paused_snapshot = None
         self.update_targets()
 
@@ -412,6 +420,7 @@ class ClusterRun:
             raise timeout_error(self.carrier, what, "try again")
         self.frame_builder.begin_note(node.name, f"{node.name} killed")
         node.is_exit_expected = True
+        node.cause_of_death = f"{node.name} was stuck, so it was killed"
         self.carrier.signal(node.host, "kill")
         self.update_targets()
         reason = f"{node.name} was stuck, so it was killed without saving its state"
@@ -424,7 +433,7 @@ class ClusterRun:
             self._kill_stuck(node)
             return
         node.disk = self.hosts.request(node.host, "stop", node.name)
-        node.state = "dead"
+        node.mark_dead(f"{node.name} was stopped")
         self.update_targets()
         self.frame_builder.begin_note(node.name, f"{node.name} stopped")
 
@@ -482,6 +491,7 @@ class ClusterRun:
         if saved is None and loss is not None:
             self._on_record(Record(self.carrier.now(), node.name, loss))
         node.restarts += 1
+        self.explainer.forget(node)
         listen = (node.address[0], 0) if is_new else node.address
         past = node.restarts, node.generation + is_new, node.counters
         argument = [(node.name, listen, saved, node.kind, *past)]
@@ -522,6 +532,7 @@ class ClusterRun:
         self.watching.operations.forget()  # its log has the earlier name
         self.counters_of(node)  # from which it goes on counting
         self.frame_builder.rename(node.name, name)
+        self.explainer.forget(node)
         self.by_name[name] = node
         node.name = name
 
@@ -603,10 +614,9 @@ class ClusterRun:
             fix = "resume" if node.state == "paused" else "restart"
             remedy = f"{fix}({index}) first"
             reason = f"{node.name} is {node.state} and cannot {verb}: {remedy}"
-            reason = node.with_cause(reason)
             if verb not in READ_ONLY_METHODS:
                 self.history.refuse(node.index, verb, bound, reason)
-            raise ClusterError(reason)
+            raise ClusterError(node.with_cause(reason))
         command = node.name, verb, args, kwargs, mismatches, cause
         if verb in READ_ONLY_METHODS:
             return self.carrier.begin(node.host, "call", *command)
@@ -744,14 +754,17 @@ class ClusterRun:
             self.frame_builder.on_block(record)
         if isinstance(record.event, NoSocketLeft):
             self.socket_shortage = record.event
+        if type(record.event) is Dropped:
+            self.explainer.on_drop(record, record.event)
         if isinstance(record.event, Crashed):
             node = self.by_name[record.node]
             self.crashed.add(node.name)
             self.frame_builder.begin_note(node.name, f"{node.name} crashed")
             # First, since another thread may report as soon as it sees the state.
             self.unreported_crashes.append((node.name, record.event))
-            node.state = "dead"
+            node.mark_dead(record.event.sentence(node.name), has_failed=True)
             node.crash = record.event
+            self.explainer.on_failure(node)
             self._retarget_nowait()
 
     def _on_update(self, news: HostUpdate | None) -> None:
@@ -774,6 +787,8 @@ class ClusterRun:
                 self.frame_builder.begin_note(node.name, f"{node.name} gone")
         for node in nodes:
             node.on_process_exit(why)
+            if node.has_failed:
+                self.explainer.on_failure(node)
         self._retarget_nowait()
 
     def report_exits(self) -> None:
@@ -835,5 +850,5 @@ class ClusterRun:
                     "allow more with timeout_s, or look at the trace for what "
                     "happened instead"
                 )
-                raise timeout_error(self.carrier, what, advice)
+                raise self.explainer.explain(timeout_error(self.carrier, what, advice))
             self.carrier.step()

@@ -70,7 +70,7 @@ def test_the_next_call_reports_a_killed_host_once(cluster, caplog):
 
     cluster.restart(3)
     cluster.kill(3)
-    with pytest.raises(ClusterError, match=r"restart\(3\) first$"):
+    with pytest.raises(ClusterError, match=r"restart\(3\) first\. n03 was killed$"):
         cluster[3].pid()
 
 
