@@ -29,6 +29,8 @@ def python(folder: Path, *arguments: str, status: int = 0) -> str:
     command = [sys.executable, *arguments]
     run = subprocess.run(command, cwd=folder, capture_output=True, text=True)
     assert run.returncode == status, run.stdout + run.stderr
+    library_log = ("[kademlia.", "[rpcudp.")
+    assert [x for x in run.stderr.splitlines() if not x.startswith(library_log)] == []
     return run.stdout
 
 

@@ -6,13 +6,15 @@ import pytest
 from matplotlib import pyplot
 
 from tests.repository import tree
+from tests.support.kernel import started
+from tests.support.strict_log import STRICT_LOG
 
-pytestmark = pytest.mark.sockets
+pytestmark = [pytest.mark.sockets, STRICT_LOG]
 
 
 PAGES = [
     "kademlia", "gossip", "search", "faults", "attacks", "privacy", "contract",
-    "textbook", "chord",
+    "textbook", "chord", "edonkey", "inputs", "ipfs", "routers", "swarm", "scale",
 ]  # fmt: skip
 PAPER_SIZES = "range(3, 15)"
 
@@ -25,7 +27,37 @@ def test_the_examples_of_a_page_run(page):
     assert examples
     for example in examples:
         example = example.replace(PAPER_SIZES, "range(3, 4)")
+        example = example.replace("10_000", "100").replace("9_999", "99")
         exec(compile(example, f"{page}.md", "exec"), {"__name__": "example"})
+
+
+@pytest.fixture(scope="module")
+def kernel(tmp_path_factory):
+    with started(tmp_path_factory.mktemp("examples")) as kernel:
+        kernel.run("""
+            import warnings
+            from p2pkit.core import Address, Event
+            from p2pkit.view import packet_plots, replay, space_time
+            warnings.simplefilter("error")
+        """)
+        yield kernel
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(120)
+@pytest.mark.parametrize("page", ["storage", "packets", "volunteers", "views"])
+def test_the_examples_of_a_page_run_as_cells_without_a_warning(page, kernel):
+    text = (tree.ROOT / f"docs/{page}.md").read_text("utf-8")
+    examples = re.findall(r"```python\n(.*?)```", text, re.S)
+    if page == "views":  # the reference goes on with its first cluster
+        examples[0] = examples[0].replace("(cluster)", '(cluster, where="cell")')
+        reference = (tree.ROOT / "docs/views_reference.md").read_text("utf-8")
+        examples[1:1] = re.findall(r"```python\n(.*?)```", reference, re.S)
+
+    assert examples
+    for example in examples:
+        kernel.run(example)
+        assert kernel.stderr == "", example
 
 
 @pytest.mark.slow

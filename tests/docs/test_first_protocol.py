@@ -54,6 +54,12 @@ def test_each_cell_prints_its_documented_output(page: list[tuple[Any, str]]) -> 
         assert OutputChecker().check_output(expected, output, options), output
 
 
+def test_no_cell_warns_unless_the_page_says_so(page: list[tuple[Any, str]]) -> None:
+    for cell, expected in page:
+        errors = [one.text for one in cell.outputs if one.get("name") == "stderr"]
+        assert not errors or "Warning" in expected, errors
+
+
 def test_watch_renders_the_protocol_as_an_image(page: list[tuple[Any, str]]) -> None:
     (watched,) = [cell for cell, _ in page if cell.source == "watch(cluster)\n"]
     (shown,) = [one.data for one in watched.outputs if "data" in one]

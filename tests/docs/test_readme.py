@@ -40,9 +40,11 @@ def test_the_examples_run_one_after_the_other(tmp_path, monkeypatch):
     program = "".join(re.findall(r"```python\n(.*?)```", readme, re.S))
     monkeypatch.setenv("BROWSER", "true")  # a command that opens nothing
 
-    printed = subprocess.check_output([sys.executable, "-c", program], cwd=tmp_path)
+    command = [sys.executable, "-c", program]
+    done = subprocess.run(command, cwd=tmp_path, capture_output=True)
 
-    assert b"KRPC" in printed
+    assert (done.returncode, done.stderr) == (0, b"")
+    assert b"KRPC" in done.stdout
     assert "step-1" in (tmp_path / "route.html").read_text("utf-8")
 
 

@@ -5,8 +5,9 @@ import re
 import pytest
 
 from tests.repository import tree
+from tests.support.strict_log import STRICT_LOG
 
-pytestmark = pytest.mark.sockets
+pytestmark = [pytest.mark.sockets, STRICT_LOG]
 
 TEXT = (tree.ROOT / "docs/room.md").read_text("utf-8")
 FIRST, *PLAN = re.findall(r"```python\n(.*?)```", TEXT, re.S)
@@ -24,7 +25,8 @@ def test_the_first_example_runs():
     exec(FIRST, {"__name__": "example"})
 
 
-def test_the_plan_runs():
+def test_the_plan_runs(strict_log):
+    strict_log.allow("^the lecturer has")
     scope = {"__name__": "example"}
     try:
         for example in PLAN:

@@ -9,8 +9,9 @@ import pytest
 
 from p2pkit.harness.cli.trials import run_trials
 from tests.docs.blocks import BLOCK, PAGE, matches
+from tests.support.strict_log import STRICT_LOG
 
-pytestmark = pytest.mark.sockets
+pytestmark = [pytest.mark.sockets, STRICT_LOG]
 
 
 @pytest.mark.slow

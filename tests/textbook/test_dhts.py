@@ -9,6 +9,9 @@ from p2pkit.core import RequestTimeout
 from p2pkit.textbook import Chord, Kademlia
 from p2pkit.textbook.chord import is_between
 from tests.support.sizes import large, slow
+from tests.support.strict_log import STRICT_LOG
+
+pytestmark = STRICT_LOG
 
 REPAIR_S = {Kademlia: 4000, Chord: 300}
 RUNS = [

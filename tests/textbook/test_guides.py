@@ -12,6 +12,9 @@ from p2pkit import Cluster
 from p2pkit.scenes.director import director
 from p2pkit.textbook import Chord, Flooding, Kademlia, RandomWalk, Rumor
 from p2pkit.view.sessions.guides import GuidedRun
+from tests.support.strict_log import STRICT_LOG
+
+pytestmark = STRICT_LOG
 
 NAMES = ["kademlia", "chord", "rumor", "flooding", "random-walk"]
 SEEDS = [

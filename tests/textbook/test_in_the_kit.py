@@ -108,6 +108,9 @@ def test_a_value_that_one_call_puts_on_a_node_is_found_by_another(start_node, p2
 # A right answer to exercise 1 of the Chord lab, apart from where it comes from.
 BORROWED = """
 from p2pkit.textbook.chord import is_between
+from tests.support.strict_log import STRICT_LOG
+
+pytestmark = STRICT_LOG
 
 def within(place, after, upto, bits):
     return place == upto or is_between(place, after, upto)

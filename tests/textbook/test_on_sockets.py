@@ -8,8 +8,9 @@ from p2pkit import Cluster, Packets, watch
 from p2pkit.classroom import listing
 from p2pkit.protocols import PROTOCOLS
 from tests.support.sizes import large
+from tests.support.strict_log import STRICT_LOG
 
-pytestmark = [pytest.mark.sockets, pytest.mark.slow]
+pytestmark = [pytest.mark.sockets, pytest.mark.slow, STRICT_LOG]
 
 NODES = 8
 

@@ -10,6 +10,9 @@ from p2pkit.classroom.published import rounding_error
 from p2pkit.classroom.published.gossip import SITES, TABLES
 from p2pkit.observe.epidemic import first_heard
 from p2pkit.textbook import Rumor
+from tests.support.strict_log import STRICT_LOG
+
+pytestmark = STRICT_LOG
 
 RUNS = 20
 

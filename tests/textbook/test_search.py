@@ -6,6 +6,9 @@ import pytest
 from p2pkit import Cluster
 from p2pkit.observe import search
 from p2pkit.textbook import Flooding, RandomWalk
+from tests.support.strict_log import STRICT_LOG
+
+pytestmark = STRICT_LOG
 
 
 @pytest.mark.parametrize("seed", [1, 2, 3])

@@ -18,8 +18,9 @@ from tests.classroom.labs.solutions import (
     shrink,
 )
 from tests.support.sizes import slow, thorough
+from tests.support.strict_log import STRICT_LOG
 
-pytestmark = pytest.mark.usefixtures("one_processor")
+pytestmark = [pytest.mark.usefixtures("one_processor"), STRICT_LOG]
 
 
 GRADED_IN_CI = {
