@@ -140,7 +140,7 @@ class NetContext:
     def after(self, delay_s: float, call: Callable[[], None]) -> NodeTimer:
         """Schedule `call` in `delay_s` seconds; it never runs before this returns."""
         if not callable(call):
-            self._node._report_uncallable(call)
+            self._node._report_uncallable(call)  # type: ignore[unreachable]
         timer = NodeTimer(call, self._node, self._node.cause)
         if delay_s <= 0:
             self._network._fire_soon(timer)

@@ -491,7 +491,7 @@ class Scheduler:
         node = self.listeners.get(sender)
         if node is None:
             return
-        if not isinstance(to, tuple):  # on sockets, `send` raises
+        if not issubclass(type(to), tuple):  # on sockets, `send` raises
             what = f"a message to a peer of type {type(to).__name__}"
             node.emit(Dropped(what, USE_ADDRESS))
         node.report_lost(to, data, "no listener")
@@ -674,7 +674,7 @@ class SimContext:
         scheduler = self._scheduler
         node = self._node
         if not callable(call):
-            node._report_uncallable(call)
+            node._report_uncallable(call)  # type: ignore[unreachable]
         due_s = scheduler.now_s + (delay_s / node.pace if delay_s > 0 else 0.0)
         return scheduler.call_at(due_s, call, node)
 

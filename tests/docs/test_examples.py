@@ -17,6 +17,8 @@ PAGES = [
     "textbook", "chord", "edonkey", "inputs", "ipfs", "routers", "swarm", "scale",
 ]  # fmt: skip
 PAPER_SIZES = "range(3, 15)"
+LIVE_VIEW = re.compile(r"watch\(cluster(?=\))|replay\(packets")
+"""Calls that give a live view in a browser's notebook, and a still in this kernel."""
 
 
 @pytest.mark.parametrize("page", PAGES)
@@ -50,13 +52,12 @@ def test_the_examples_of_a_page_run_as_cells_without_a_warning(page, kernel):
     text = (tree.ROOT / f"docs/{page}.md").read_text("utf-8")
     examples = re.findall(r"```python\n(.*?)```", text, re.S)
     if page == "views":  # the reference goes on with its first cluster
-        examples[0] = examples[0].replace("(cluster)", '(cluster, where="cell")')
         reference = (tree.ROOT / "docs/views_reference.md").read_text("utf-8")
         examples[1:1] = re.findall(r"```python\n(.*?)```", reference, re.S)
 
     assert examples
     for example in examples:
-        kernel.run(example)
+        kernel.run(LIVE_VIEW.sub(r'\g<0>, where="cell"', example))
         assert kernel.stderr == "", example
 
 
