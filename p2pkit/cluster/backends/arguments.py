@@ -133,6 +133,13 @@ class Method:
                 if parameter.annotation is parameter.empty:
                     self._keeps_text.add(parameter.name)
 
+    def _unbound_reason(self, error: TypeError) -> str:
+        names = ", ".join(parameter.name for parameter in self.parameters)
+        reason = f"{self.name}({names}): {error}"
+        if self._may_lack_self and "too many" in reason:
+            reason += "; is self missing as the method's first parameter?"
+        return reason
+
     def bind(
         self, args: tuple[Any, ...], kwargs: dict[str, Any], find_node: FindNode
     ) -> tuple[tuple[Any, ...], dict[str, Any], tuple[Mismatch, ...]]:
@@ -152,11 +159,7 @@ class Method:
         try:
             bound = self._signature.bind(*args, **kwargs)
         except TypeError as error:
-            names = ", ".join(parameter.name for parameter in self.parameters)
-            reason = f"{self.name}({names}): {error}"
-            if self._may_lack_self and "too many" in reason:
-                reason += "; is self missing as the method's first parameter?"
-            raise diagnosed(TypeError(reason)) from None
+            raise diagnosed(TypeError(self._unbound_reason(error))) from None
         mismatches = []
         for name, value in bound.arguments.items():
             parameter = self._signature.parameters[name]
