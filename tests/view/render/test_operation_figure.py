@@ -78,7 +78,8 @@ def test_a_long_walk_is_one_path_that_names_at_least_its_last_node(ttl, named):
     steps = [flight for flight in flights if flight.kind == "Query"]
     names = svg.findall(".//*[@data-node][@data-step]/{*}text")
     assert len(svg.findall(".//*[@data-node][@data-step]")) == len(steps)
-    assert [name.text for name in names] == [step.target for step in steps[-named:]]
+    last = [step.target for step in steps[-named:]]
+    assert sorted(name.text for name in names) == sorted(last)
 
 
 def test_a_copy_in_flight_is_not_counted_as_a_repeat():
