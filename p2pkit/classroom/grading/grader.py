@@ -6,7 +6,7 @@ import gc
 import os
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from errno import EMFILE, ENFILE, ENOMEM
+from dataclasses import replace
 from hashlib import sha256
 from importlib import import_module
 from pathlib import Path
@@ -22,7 +22,17 @@ from p2pkit.classroom.grading.restoring import Restored, restored
 from p2pkit.classroom.grading.results import CaseResult, CellNote, CheckResult, Result
 from p2pkit.classroom.grading.slicing import imported
 from p2pkit.classroom.lab_files.release import Course, HiddenCase, mark_of, released
-from p2pkit.classroom.lab_files.verify import valid_cases
+from p2pkit.classroom.lab_files.verify import (
+    may_read_parameters,
+    solution_fails,
+    valid_cases,
+)
+from p2pkit.classroom.labs._older_checks import (
+    doubt_about_parameters,
+    examine_case,
+    is_machine_failure,
+    may_be_older,
+)
 from p2pkit.classroom.labs.check import NOT_UNDERSTOOD, Case, Check, earned
 from p2pkit.classroom.labs.lab import (
     GENERIC_TICKET,
@@ -114,10 +124,15 @@ class Grader:
                 check for check in self.lab if not self.only or check.id in self.only
             ]
             checks = [examiner.check(check) for check in wanted]
+            notices = dict(sandbox.notices)
+            doubt = self._doubt(examiner, checks)
+        if doubt:
+            why = f"{doubt}. Then grade again, or enter the final points"
+            return refused_result(submission, data, why, self.lab.points)
         notes = list(left.notes)
         if sandbox.trust:
             notes.append("graded with --trust: its code ran without the sandbox")
-        for message, count in sandbox.notices.items():
+        for message, count in notices.items():
             notes.append(f"{message} ({count:,} times)" if count > 1 else message)
         return Result(
             student=submission.student,
@@ -129,6 +144,16 @@ class Grader:
             cells=tuple(cell_notes),
             notes=tuple(notes),
         )
+
+    def _doubt(self, examiner: Examiner, results: Sequence[CheckResult]) -> str:
+        """Return why a right answer may have lost points in an older check, if so."""
+        if examiner.doubts:
+            return examiner.doubts[0]
+        if may_read_parameters(self.source):
+            for result in results:
+                if examiner.has_typed_parameters(result, self.source):
+                    return doubt_about_parameters(self.lab[result.id])
+        return ""
 
     def ticket_holder(self, submission: Submission, data: bytes) -> str:
         """Return whose parameters apply: a team may use any member's notebook."""
@@ -214,6 +239,7 @@ class Examiner:
         self.code = code
         self.together = together
         self.structs = structs_of(lab)
+        self.doubts: list[str] = []  # about checks that lost points
         self._cells = CellChooser(code)
         # By check, the share of its visible case, and that of its weakest
         self._visible: dict[str, float] = {}
@@ -228,6 +254,7 @@ class Examiner:
         all cells, and the better result counts.
         """
         above = self.code.before.get(check.id)
+        earlier_doubts = len(self.doubts)
         result = self._check(check, above)
         if result.earned < check.points and any(
             self._cells.for_name(name, above) != self._cells.for_name(name, None)
@@ -237,9 +264,34 @@ class Examiner:
             result = max(
                 result, self._check(check, None), key=lambda outcome: outcome.earned
             )
+        if result.earned == check.points:
+            del self.doubts[earlier_doubts:]
         self._visible[check.id] = result.cases[0].verdict.share
         self._graded[check.id] = min(case.verdict.share for case in result.cases)
         return result
+
+    def has_typed_parameters(self, result: CheckResult, source: Any) -> bool:
+        """Return whether code lost points as it has the student's parameters built in.
+
+        The weakest case is repeated with hers, while `lab.parameters` stay the common
+        ones. Such code then earns more. If the solution in `source` passes even so, the
+        check hands the code its sizes, and building them in is a mistake.
+        """
+        check = self.lab[result.id]
+        if check._is_personal or not may_be_older(check):
+            return False
+        weakest = min(result.cases, key=lambda case: case.verdict.share)
+        if weakest.verdict.share == 1 or result.is_skipped:
+            return False
+        ticket = self.tickets.visible
+        hidden_ticket = self.tickets.hidden if weakest.hidden else None
+        common = self.lab.case(check.id, ticket, hidden_ticket, weakest.given)
+        own = self.lab.parameters(ticket)
+        case = replace(common, parameters=own, _own_parameters=None)
+        self.sandbox.hosts.retire_all()
+        repeated = self._examine(check, case, self.code.before.get(check.id), False)
+        earns_more = repeated.verdict.share > weakest.verdict.share
+        return earns_more and solution_fails(source, check, case)
 
     def _check(self, check: Check, within: Within) -> CheckResult:
         """Run all cases of a check, using only the cells in `within`.
@@ -270,11 +322,12 @@ class Examiner:
     def _examine(
         self, check: Check, case: Case, within: Within, at_once: bool
     ) -> CaseResult:
-        account = self.sandbox.open_account(self._next_allowance())
+        self.sandbox.open_account(self._next_allowance())
         self.sandbox._parameters_ticket = case._parameters_ticket
         judge = self._judge_in_process if at_once else self._judge_isolated
         skipped = self.lab._skipped(check, self._visible, case.seed)
         verdict = skipped or judge(check, case, within)
+        account = self.sandbox.account
         self._spent_s += account.time_s
         gc.collect()  # runs have reference cycles, and hold a process per node
         if check.kind == "sockets":
@@ -326,12 +379,24 @@ class Examiner:
             TRIAL_LIMITS,
             self._cells.for_answers(check),
         )
+        is_repeated = False
+
+        def load(case: Case) -> SandboxSubject:
+            nonlocal is_repeated
+            if is_repeated:  # the code must not remember the case
+                subject.close()
+                self.sandbox.hosts.retire_all()
+                self._spent_s += self.sandbox.account.time_s
+                self.sandbox.open_account(self._next_allowance())
+            is_repeated = True
+            self.sandbox._parameters_ticket = case._parameters_ticket
+            return subject
+
         try:
-            return check.examine(subject, case)
+            verdict, doubt = examine_case(check, case, load)
         except Exception as error:  # a check tripped over an answer
             text = f"{type(error).__name__}: {error}"[:200]
-            code = getattr(error.__cause__ or error, "errno", None)
-            if code in (EMFILE, ENFILE, ENOMEM) or "can't start new thread" in text:
+            if is_machine_failure(error):
                 raise OSError(text) from error  # the machine must not cost points
             file, line = origin_of(error)
             place = f"{Path(file).name}, line {line}"
@@ -339,6 +404,9 @@ class Examiner:
             return Verdict(seed=case.seed, stopped=NOT_UNDERSTOOD)
         finally:
             subject.close()
+        if doubt:
+            self.doubts.append(doubt)
+        return verdict
 
 
 def decode_verdict(data: Any, seed: int) -> Verdict:

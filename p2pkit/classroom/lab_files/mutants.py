@@ -19,6 +19,7 @@ from typing import Any
 
 from p2pkit.classroom.lab_files.release import classify_lines, export, marked, names_in
 from p2pkit.classroom.lab_files.tables import text_of
+from p2pkit.classroom.labs._older_checks import examine_loaded
 from p2pkit.classroom.labs.check import Case, Check, earned
 from p2pkit.classroom.labs.lab import Lab, as_lab_error
 from p2pkit.core import LabError
@@ -234,7 +235,8 @@ def survivors(
     def passes(subject: LocalSubject, number: int) -> bool:
         check, case = todo[number]
         with watched():
-            return earned(check.points, check.examine(subject, case)) == check.points
+            verdict = examine_loaded(check, subject, case)
+        return earned(check.points, verdict) == check.points
 
     @cache
     def require_control(number: int) -> None:

@@ -48,6 +48,7 @@ from p2pkit.classroom.lab_files.release import (
 )
 from p2pkit.classroom.lab_files.tables import text_of
 from p2pkit.classroom.labs._case_parameters import parameters_from
+from p2pkit.classroom.labs._older_checks import examine_case, examine_loaded
 from p2pkit.classroom.labs.check import Case, Check, earned
 from p2pkit.classroom.labs.check_report import CheckReport
 from p2pkit.classroom.labs.lab import (
@@ -61,7 +62,7 @@ from p2pkit.classroom.labs.lab import (
 )
 from p2pkit.core import LabError
 from p2pkit.harness import LocalSubject, Subject, Verdict
-from p2pkit.harness.scenarios.student_calls import watched
+from p2pkit.harness.scenarios.student_calls import Endless, watched
 from p2pkit.harness.support.worker_processes import map_parallel
 
 SOLUTION = "solution"
@@ -199,7 +200,8 @@ def _require_no_solved_cell(source: Any, lab: Lab) -> None:
             namespace = _run(source)[0]
             case = lab.case(check.id, GENERIC_TICKET)
             failed = run_in_process([piece], namespace)
-            if not failed and check.examine(LocalSubject(namespace), case).share == 1:
+            subject = LocalSubject(namespace)
+            if not failed and examine_loaded(check, subject, case).share == 1:
                 reason = (
                     f"cannot release {lab.slug}: cell {number} solves {check.id}. "
                     f"Move {check.names[0]} into ### BEGIN SOLUTION of a solution cell"
@@ -244,17 +246,39 @@ def _run_unguarded(trial: Trial) -> TrialResult:
     shares: dict[str, float] = {}
     for check in lab:
         case = lab.case(check.id, ticket_of(trial.student, ""))
+        doubt = ""
         if (verdict := lab._skipped(check, shares, case.seed)) is None:
             if check not in affected:
                 continue
-            case, verdict = _weakest(lab, check, load, trial.student, hidden[check.id])
+            case, verdict, doubt = _weakest(
+                lab, check, load, trial.student, hidden[check.id]
+            )
         shares[check.id] = verdict.share
         points[check.id] = earned(check.points, verdict)
         _, *lines = CheckReport(check, verdict, points[check.id]).lines()
         which = [f"  in the hidden case {dict(case.given)}"] if case.hidden else []
         findings[check.id] = [*which, *lines]
+        if doubt:
+            findings[check.id].append(f"  {doubt}")
     problems += _compare_points(lab, points, should_lose, findings)
     return TrialResult(trial, points, tuple(problems))
+
+
+def may_read_parameters(source: Any) -> bool:
+    """Return whether a solution's text uses the parameters, or the student's run."""
+    uses = re.compile(r"\.(parameters|run)\b").search
+    return any(uses(piece.source) for piece in export(source))
+
+
+def solution_fails(source: Any, check: Check, case: Case) -> bool:
+    """Return whether the solution loses points in a case."""
+    with parameters_from(case._parameters_ticket):
+        subject = LocalSubject(_run(source)[0])
+    try:
+        with watched():
+            return examine_loaded(check, subject, case).share < 1
+    except (Exception, Endless):  # noqa: BLE001  # the check has tripped over it
+        return True
 
 
 def _repeated_names(source: Any) -> Iterator[str]:
@@ -341,7 +365,7 @@ def points_of(
     lab: Lab, check: Check, subject: Subject, student: str, hidden: list[HiddenCase]
 ) -> float:
     """Return the points of all cases of a check, whatever its prerequisites."""
-    _, verdict = _weakest(lab, check, lambda _: subject, student, hidden)
+    _, verdict, _ = _weakest(lab, check, lambda _: subject, student, hidden)
     return earned(check.points, verdict)
 
 
@@ -351,15 +375,13 @@ def _weakest(
     load: Callable[[Check], Subject],
     student: str,
     hidden: list[HiddenCase],
-) -> tuple[Case, Verdict]:
+) -> tuple[Case, Verdict, str]:
     """Return the case that decides a check's points, with its verdict."""
     results = []
     with watched():
         for case in _cases(lab, check, student, hidden):
-            with parameters_from(case._parameters_ticket):
-                subject = load(check)
-            verdict = check.examine(subject, case)
-            results.append((case, verdict))
+            verdict, doubt = examine_case(check, case, lambda _: load(check))
+            results.append((case, verdict, doubt))
             if verdict.share == 0:
                 break
     return min(results, key=lambda result: result[1].share)

@@ -50,6 +50,8 @@ class Case:
     _ticket: str = field(default=GENERIC_TICKET, compare=False, repr=False)
     # The ticket from which `parameters` are drawn; empty if they are the student's own
     _parameters_ticket: str = field(default="", compare=False, repr=False)
+    # The student's own parameters, if `parameters` are the common ones
+    _own_parameters: Settings | None = field(default=None, compare=False, repr=False)
 
     def __getitem__(self, name: str) -> Any:
         """Return a value of this case, or else its parameter."""

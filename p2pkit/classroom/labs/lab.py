@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING, Any
 from p2pkit._aliases import with_moved_modules
 from p2pkit.classroom.labs._case_parameters import case_ticket
 from p2pkit.classroom.labs._extremes import CANDIDATES, extremes
+from p2pkit.classroom.labs._older_checks import examine_loaded
 from p2pkit.classroom.labs.challenge import Challenge, Score
 from p2pkit.classroom.labs.check import GENERIC_TICKET as GENERIC_TICKET
 from p2pkit.classroom.labs.check import (
@@ -191,7 +192,8 @@ class Lab:
         seed = seed_of(self.slug, check_id, *words)
         parameters = self.parameters(common_ticket or ticket)
         sizes = {**check.given, **(given or {})}
-        return Case(parameters, seed, sizes, hidden, ticket, common_ticket)
+        own = self.parameters(ticket) if common_ticket else None
+        return Case(parameters, seed, sizes, hidden, ticket, common_ticket, own)
 
     def examine(self, check_id: str, subject: Subject, case: Case) -> Verdict:
         """Run one check, unless the visible case of a prerequisite earns nothing."""
@@ -202,7 +204,7 @@ class Lab:
                 return verdict  # report an infinite loop immediately
             if verdict.share == 0:
                 return skip_verdict(self[first_id], case.seed)
-        return check.examine(subject, case)
+        return examine_loaded(check, subject, case)
 
     def _skipped(
         self, check: Check, shares: Mapping[str, float], seed: int
@@ -430,7 +432,7 @@ class LabSession:
         check = self._lab[check_id]
         case = self._lab.case(check_id, self._ticket)
         with collect_runs() as runs, watched():
-            verdict = check.examine(self._subject, case)
+            verdict = examine_loaded(check, self._subject, case)
         if not runs:
             why = verdict.stopped or "it runs no nodes, so it has no messages"
             reason = f"cannot replay check {check_id}: {why}"

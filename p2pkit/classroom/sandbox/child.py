@@ -22,10 +22,12 @@ from typing import Any
 import msgspec
 
 from p2pkit.classroom.labs._case_parameters import parameters_from
+from p2pkit.classroom.labs._older_checks import examine_case
 from p2pkit.classroom.labs.lab import LOADED_MODULE
 from p2pkit.classroom.sandbox import guards, wire
 from p2pkit.classroom.sandbox.wire import truncate
 from p2pkit.core import Address, Contact, Event, LabError, RemoteProtocolError
+from p2pkit.harness import Subject
 from p2pkit.harness.scenarios.student_calls import student_error
 from p2pkit.harness.scenarios.student_code import LocalSubject
 from p2pkit.harness.scenarios.student_errors import StudentError
@@ -248,9 +250,18 @@ class Child:
     def _do_judge(self, room: str, check_id: str, case: Any) -> bytes:
         """Run a whole check inside this process, as a notebook does.
 
-        The result may be forged, so it can lower a grade but never raise it.
+        The result may be forged, so it can lower a grade but never raise it. A case
+        that must be repeated raises an error, so that the grader runs it itself.
         """
-        verdict = self.labs[room][check_id].examine(self.subject, case)
+        unused = [self.subject]
+
+        def load(_case: object) -> Subject:
+            if not unused:
+                reason = "this process cannot load the code anew"
+                raise LabError(reason)
+            return unused.pop()
+
+        verdict, _ = examine_case(self.labs[room][check_id], case, load)
         return msgspec.json.encode(verdict)
 
     def _activate(self, node: int) -> Any:

@@ -24,7 +24,7 @@ from typing import Any, NoReturn
 
 import msgspec
 
-from p2pkit.classroom.labs._case_parameters import parameters_from
+from p2pkit.classroom.labs._older_checks import examine_case
 from p2pkit.classroom.labs.check import NOT_UNDERSTOOD, Case
 from p2pkit.classroom.sandbox import guards, zygote
 from p2pkit.classroom.sandbox.child import (
@@ -163,23 +163,28 @@ class CheckProcess:
     def run(self) -> NoReturn:
         """Load the cells, run the check, and exit."""
         self._restrict()
-        seed = self._request.case.seed
+        case = self._request.case
+        seed = case.seed
         try:
-            with watched(), parameters_from(self._request.case._parameters_ticket):
-                load_s = self._load()
-                if self._check.answers:  # their cells run in no node
-                    load_s = 0.0
-                sys.stdout = sys.stderr = self._printed
-                names = vars(self._shared.module)
-                closed = self._shared.closed
-                subject = LoadedSubject(names, closed, load_s)
-                verdict = self._check.examine(subject, self._request.case)
+            with watched():
+                verdict, _ = examine_case(self._check, case, self._subject)
         except (Endless, SystemExit) as error:
             verdict = Verdict(seed=seed, stopped=str(student_error(error, "your code")))
         except Exception:  # noqa: BLE001  # a check tripped over an answer
             self._printed.write(traceback.format_exc())
             verdict = Verdict(seed=seed, stopped=NOT_UNDERSTOOD)
         self._exit_with(verdict)
+
+    def _subject(self, _case: Case) -> LoadedSubject:
+        """Load the cells; if a case is repeated, only its last run's output shows."""
+        sys.stdout = sys.stderr = self._shared.printed
+        self._printed.take()
+        self._load_errors.clear()
+        load_s = self._load()
+        if self._check.answers:  # their cells run in no node
+            load_s = 0.0
+        sys.stdout = sys.stderr = self._printed
+        return LoadedSubject(vars(self._shared.module), self._shared.closed, load_s)
 
     def _load(self) -> float:
         """Run the cells; return the processor time that they took."""

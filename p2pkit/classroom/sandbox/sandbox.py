@@ -781,6 +781,11 @@ class HostPool:
         self._make = make
         self._hosts: dict[tuple[tuple[int, ...] | None, Address, str], Host] = {}
 
+    def retire_all(self) -> None:
+        """Give later nodes new processes, which know nothing of the runs so far."""
+        while self._hosts:
+            self._hosts.popitem()[1].retire()
+
     def allocate(
         self,
         cells: Sequence[int] | None,

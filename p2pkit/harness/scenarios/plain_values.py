@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import contextmanager
+from functools import partial
 from itertools import count
 from typing import Any
 
@@ -19,6 +21,12 @@ MAX_ITEMS = 100_000
 MAX_DEPTH = 16
 _ATOMIC_TYPES: tuple[type[Any], ...] = (bool, int, float, str, bytes)
 _Makers = Mapping[Any, Callable[[Iterable[Any]], Any]]
+
+_sorted = partial(sorted, key=repr)
+LIST_TYPES: _Makers = {tuple: list, set: _sorted, frozenset: _sorted, list: list}
+
+# A stack for the whole process, since nodes may run in other threads
+_returned_types: list[_Makers] = [RETURNED_TYPES]
 
 
 def plain(value: Any) -> Any:
@@ -38,8 +46,7 @@ def plain(value: Any) -> Any:
     >>> plain({"heard": (3, 1), "who": {b"b", b"a"}})
     {'heard': [3, 1], 'who': [b'a', b'b']}
     """
-    lists: _Makers = {tuple: list, set: _sorted, frozenset: _sorted, list: list}
-    return _converted(value, lists)
+    return _converted(value, LIST_TYPES)
 
 
 def as_returned(value: Any) -> Any:
@@ -53,11 +60,17 @@ def as_returned(value: Any) -> Any:
     >>> address, address == ("127.0.0.1", 7000), address == ["127.0.0.1", 7000]
     (('127.0.0.1', 7000), True, True)
     """
-    return _converted(value, RETURNED_TYPES)
+    return _converted(value, _returned_types[-1])
 
 
-def _sorted(members: Iterable[Any]) -> list[Any]:
-    return sorted(members, key=repr)
+@contextmanager
+def returned_as(makers: _Makers) -> Iterator[None]:
+    """Make `as_returned` build collections with these functions, by their type."""
+    _returned_types.append(makers)
+    try:
+        yield
+    finally:
+        _returned_types.pop()
 
 
 def _converted(value: Any, makers: _Makers) -> Any:
