@@ -125,7 +125,12 @@ def _edges(picture: Picture) -> list[dict[str, Any]]:
         color = ATTACKER_COLOR if (min(a, b), max(a, b)) in poisoned else faint
         edges.append({"id": f"{a}\n{b}", "from": a, "to": b, "color": color})
     is_numbered = len(picture.path) <= MAX_NUMBERED_HOPS
-    return edges + [_step_options(line, is_numbered) for line in picture.path]
+    # A line has the number of its message, and replies and repeats are not drawn.
+    route = sorted(picture.path, key=lambda line: line.number)
+    for step, line in enumerate(route, start=1):
+        edge_id = f"{ROUTE_PREFIX}{step}"
+        edges.append({"id": edge_id, **_step_options(line, is_numbered)})
+    return edges
 
 
 def _scaled(place: Position) -> dict[str, float]:
@@ -151,7 +156,6 @@ def _node_options(dot: NodeMarker, size: float) -> dict[str, Any]:
 def _step_options(line: Line, is_numbered: bool) -> dict[str, Any]:
     number = str(line.number) if is_numbered else ""
     return {
-        "id": f"{ROUTE_PREFIX}{line.number}",
         "from": line.source,
         "to": line.target,
         "label": number if line.label is None else line.label,

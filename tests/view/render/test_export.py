@@ -36,6 +36,21 @@ def test_pyvis_has_each_nodes_neighbors_also_beside_a_route(protocol, where):
     }
 
 
+@pytest.mark.parametrize("protocol", [Chord, Flooding, Kademlia])
+def test_the_edges_of_a_route_are_numbered_without_gaps(protocol):
+    cluster = Cluster(protocol, 16, carrier="virtual", seed=7).wait_ready()
+    with cluster, watch(cluster, where="still") as view:
+        cluster[3].search("song") if protocol is Flooding else cluster[3].put(b"song")
+        cluster.advance(2)
+        route = [edge for edge in view.to_pyvis().edges if "arrows" in edge]
+
+    assert len(route) > 2
+    assert route[0]["from"] == "n03"
+    assert [edge["id"] for edge in route] == [
+        f"step-{index + 1}" for index in range(len(route))
+    ]
+
+
 @pytest.mark.parametrize("seed", range(20))
 def test_pyvis_has_the_links_of_any_graph(seed):
     graph = nx.gnp_random_graph(5 + 3 * seed, (seed % 5 + 1) / 5, seed, directed=True)
