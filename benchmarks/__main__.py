@@ -19,6 +19,7 @@ SUPPORT_MODULES = {"dht_systems", "echo", "loopback", "report", "synthetic"}
 NEED_ARGUMENTS = {
     "async_speed",
     "call_cost",
+    "earlier_views",
     "frame_rate",
     "torrent_clients",
     "trial_speed",

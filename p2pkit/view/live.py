@@ -16,7 +16,7 @@ from p2pkit.core import LocalProtocolError
 from p2pkit.core.errors import close_on_error
 from p2pkit.view.frontends.detection import resolve_where
 from p2pkit.view.frontends.live_view import LiveView as LiveView
-from p2pkit.view.frontends.live_view import freeze_earlier_views
+from p2pkit.view.frontends.live_view import suspend_earlier_views
 from p2pkit.view.model.layout import Position
 from p2pkit.view.sessions import recording
 from p2pkit.view.sessions.guides import GuidedRun
@@ -54,6 +54,7 @@ def watch(
     The latest call that sends messages is drawn with its route, result and cost.
     In a notebook, the views that earlier cells show of this cluster become still
     pictures, so that each keeps its call. Views that one cell opens stay live together.
+    Each returned object follows the cluster until it is closed.
 
     Parameters
     ----------
@@ -137,7 +138,7 @@ def watch(
             view = LiveView(guide.cluster, layout, chosen, form, port, speed, guide)
     else:
         if show:
-            freeze_earlier_views(cluster, form)
+            suspend_earlier_views(cluster, form)
         view = LiveView(cluster, layout, chosen, form, port, speed)
     with close_on_error(view):
         view._follow_calls()

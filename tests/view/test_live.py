@@ -13,6 +13,7 @@ from p2pkit.protocols import Rumor
 from p2pkit.view import still, watch
 from p2pkit.view.frontends import detection, live_view
 from p2pkit.view.frontends.detection import has_front_end
+from tests.view.headless import run_notebook
 
 
 def test_watching_a_graph_gives_a_static_picture(overlay, lookup):
@@ -80,18 +81,6 @@ def test_without_anywidget_notebook_gets_a_picture_and_a_warning(monkeypatch):
 def test_view_rejects_unknown_attributes(overlay):
     with pytest.raises(AttributeError, match="no attribute 'zoom'"):
         _ = watch(overlay).zoom
-
-
-def run_notebook(*cells):
-    """Run cells as nbval and nbconvert do, with all warnings; return the notebook."""
-    pytest.importorskip("ipykernel")
-    import nbformat
-    from nbclient import NotebookClient
-
-    strict = "import warnings\nwarnings.simplefilter('always')\n"
-    cells = [strict + cells[0], *cells[1:]]
-    book = nbformat.v4.new_notebook(cells=[*map(nbformat.v4.new_code_cell, cells)])
-    return NotebookClient(book, timeout=60).execute()
 
 
 @pytest.mark.slow

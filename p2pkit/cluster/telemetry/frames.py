@@ -388,6 +388,10 @@ class Feed(Closing):
                 lambda: self._frames or self.is_closed, timeout_s
             )
 
+    def _wait_for_close(self, timeout_s: float) -> None:
+        with self._changed:
+            self._changed.wait_for(lambda: self.is_closed, timeout_s)
+
     def take(self, timeout_s: float = 1.0) -> list[Frame]:
         """Return the frames since the last call, oldest first.
 

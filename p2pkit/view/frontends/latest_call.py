@@ -1,7 +1,9 @@
 """A cluster's latest call, for the image that a notebook stores of a view."""
 
 from collections.abc import Callable
+from dataclasses import dataclass, replace
 from typing import Any
+from weakref import WeakKeyDictionary
 
 from p2pkit.cluster import Cluster
 from p2pkit.core import ClusterError
@@ -10,6 +12,18 @@ from p2pkit.scenes.director import director
 from p2pkit.scenes.following import Report
 from p2pkit.view.model.layout import overlay_of
 from p2pkit.view.model.route import changes_since
+
+
+@dataclass
+class _LastSeen:
+    """An overlay, for the time when its cluster can no longer be asked."""
+
+    graph: Any = None
+    cause: int | None = None  # of the call after which it was last read
+
+
+_seen_by_suspended: WeakKeyDictionary[Cluster, _LastSeen] = WeakKeyDictionary()
+"""Shared by the suspended views of a cluster, so that only one of them asks it."""
 
 
 class LatestCall:
@@ -23,12 +37,13 @@ class LatestCall:
         self, cluster: Cluster, redraw: Callable[[], None], *, is_live: bool
     ) -> None:
         self._cluster = cluster
-        self._redraw = redraw
+        self._redraw: Callable[[], None] | None = redraw
+        self._while_suspended: Callable[[], None] | None = None
         self._is_live = is_live
         self._director = director(cluster)
         self._earlier = self._director.follower
         self._drawn: object = None, ""
-        self._graph = None if is_live else overlay_of(cluster)
+        self._seen = _LastSeen(None if is_live else overlay_of(cluster))
         self.description = self._director.description
         self._viewers = cluster.run.watching.operations.viewers
         self._token = object()  # not `self`, or the run would keep its cluster alive
@@ -56,9 +71,9 @@ class LatestCall:
 
     def graph(self) -> Any:
         """Return the overlay; as it was last seen, if the cluster cannot be asked."""
-        if self.can_ask or (self._graph is None and not self.is_cluster_closed):
-            self._graph = overlay_of(self._cluster)
-        return self._graph
+        if self.can_ask or (self._seen.graph is None and not self.is_cluster_closed):
+            self._seen.graph = overlay_of(self._cluster)
+        return self._seen.graph
 
     def changes(self) -> str:
         """Return a sentence on how the cluster has changed since the latest call."""
@@ -81,6 +96,21 @@ class LatestCall:
         """Return the line on a later call that sent nothing; ask `report` first."""
         return self._director.silent_line()
 
+    def suspend(self, after_cell: Callable[[], None]) -> None:
+        """Draw the last picture; until `resume`, call `after_cell` and draw no more."""
+        if not self._is_live:
+            self._redraw_if_changed()
+            self._seen = _seen_by_suspended.setdefault(self._cluster, self._seen)
+            self.graph()
+        self._redraw = None
+        self._while_suspended = after_cell
+
+    def resume(self, redraw: Callable[[], None]) -> None:
+        """Undo `suspend`."""
+        self._seen = replace(self._seen)
+        self._redraw = redraw
+        self._while_suspended = None
+
     def close(self) -> None:
         """Draw the last picture of a view without a widget, and stop following."""
         if self._shell is not None:
@@ -88,6 +118,7 @@ class LatestCall:
             self._shell = None
             if not self._is_live:
                 self._redraw_if_changed()
+        self._seen = replace(self._seen)
         self._viewers.discard(self._token)
 
     def _after_cell(self, _: object = None) -> None:
@@ -96,11 +127,22 @@ class LatestCall:
             self._redraw_if_changed()
         if is_closed:
             self.close()
+        elif self._while_suspended is not None:
+            self._while_suspended()
 
     def _redraw_if_changed(self) -> None:
+        if self._redraw is None:
+            self._read_overlay_if_called()
+            return
         report = self.report()
         story = report.story if report else None  # a rewind removes it
         shown = story, self.silent_line()
         if shown != self._drawn and (story or not self.is_cluster_closed):
             self._drawn = shown
             self._redraw()
+
+    def _read_overlay_if_called(self) -> None:
+        follower = self._director.follower if self.can_ask else None
+        if follower is not None and follower.operation.cause != self._seen.cause:
+            self._seen.cause = follower.operation.cause
+            self.graph()

@@ -6,9 +6,10 @@ import atexit
 import os
 import secrets
 from collections.abc import Callable, Mapping
+from functools import partial
 from pathlib import Path
 from typing import Any, Self
-from weakref import WeakSet
+from weakref import WeakSet, proxy, ref
 
 from p2pkit.cluster import Cluster
 from p2pkit.core.errors import Closing, close_on_error
@@ -30,14 +31,24 @@ _following: WeakSet[LiveView] = WeakSet()
 """The open views that draw each call of their cluster."""
 
 
-def freeze_earlier_views(cluster: Any, form: str) -> None:
-    """Freeze the views of this form that earlier cells show of a cluster.
+def suspend_earlier_views(cluster: Any, form: str) -> None:
+    """Have the earlier cells that show a cluster in this form keep their pictures.
 
     They would draw the next call too, and lose the one that their cell is about.
     """
     for view in list(_following):
         if view.cluster is cluster and view._where == form and view._cell.is_earlier:
-            view.freeze()
+            view._suspend()
+
+
+def _close_if_unused(
+    view: ref[LiveView], latest: LatestCall, session: Session | None
+) -> None:
+    """Stop following for a suspended view that the notebook no longer refers to."""
+    if view() is None:
+        latest.close()
+        if session is not None:
+            session.abandon()
 
 
 class LiveView(Closing):
@@ -66,7 +77,10 @@ class LiveView(Closing):
         self._settings = settings
         self._session: Session | None = None
         self._page: Page | None = None
-        self._cell = CellOutput(self.__repr__, self._still)
+        self._is_suspended = False
+        view = proxy(self)  # without a cycle, an unused view is freed at once
+        describe = partial(LiveView.__repr__, view)
+        self._cell = CellOutput(describe, partial(LiveView._still, view))
         self._cell.guide = guide
         self._path: Any = None  # the path to draw on a still
         self._latest: LatestCall | None = None
@@ -83,9 +97,50 @@ class LiveView(Closing):
                 from p2pkit.view.frontends.widget import OverlayWidget
 
                 self._cell.widget = OverlayWidget(self._session)
-                self._session.subscribe(StillSaver(self._cell.name, self._cell.html))
-                # The widget dies with the kernel, so replace it with a still at exit.
-                atexit.register(self.freeze)
+                self._keep_stills(self._session)
+
+    def _keep_stills(self, session: Session) -> None:
+        """Have a still take the place of the widget, which dies with the kernel."""
+        self._saver = StillSaver(self._cell.name, self._cell.html)
+        session.subscribe(self._saver)
+        atexit.register(self.freeze)
+
+    def _suspend(self) -> None:
+        """Leave the cell its picture, and until `_resume` draw only when asked."""
+        assert self._latest is not None
+        _following.discard(self)
+        atexit.unregister(self.freeze)
+        self._is_suspended = True
+        session = self._session
+        self._latest.suspend(
+            partial(_close_if_unused, ref(self), self._latest, session)
+        )
+        if session is not None:
+            session.suspend()
+            session.unsubscribe(self._saver)
+            self._cell.freeze()
+            self._cell.widget.end()
+        if self._recorder is not None:
+            self._recorder.close()
+        self._cell.leave()
+
+    def _resume(self) -> None:
+        """Draw each call again, if the view was suspended."""
+        if not self._is_suspended:
+            return
+        assert self._latest is not None
+        if self._session is not None:
+            self._session.resume()
+            self._cell.widget.resume()
+            self._keep_stills(self._session)
+        self._latest.resume(self._redraw)
+        self._is_suspended = False
+        _following.add(self)
+
+    def _read_backlog(self) -> None:
+        """Have a suspended session catch up, before it is changed or closed."""
+        if self._is_suspended and self._session is not None:
+            self._session.catch_up()
 
     def _follow_calls(self) -> None:
         """Keep the image that a notebook stores up to date with the cluster's calls."""
@@ -133,6 +188,7 @@ class LiveView(Closing):
 
         A scene in virtual time starts running, even if it is already being shown.
         """
+        self._resume()
         if self._session is not None:
             self._session.attach(cluster)
         if cluster is not self._cluster:
@@ -170,6 +226,7 @@ class LiveView(Closing):
     @property
     def widget(self) -> Any:
         """The ipywidget of a view in a cell, else None."""
+        self._resume()  # the caller may display it
         return self._cell.widget
 
     @property
@@ -183,6 +240,7 @@ class LiveView(Closing):
             print(f"The overlay is at {self._page.url}", flush=True)  # noqa: T201
             open_browser(self._page.url)
         else:
+            self._resume()
             self._cell.show()
 
     def play(self, what: Any, speed: float | None = None, step: bool = False) -> Self:
@@ -199,6 +257,7 @@ class LiveView(Closing):
             Whether to advance one hop at a time with the view's buttons.
         """
         if self._session is not None:
+            self._read_backlog()
             self._session.play(what, speed, step=step)
             return self
         self._path = what
@@ -234,7 +293,8 @@ class LiveView(Closing):
         atexit.unregister(self.freeze)
         if self._session is not None:
             self._session.catch_up()
-        if self.widget is not None and self._cell.is_shown:
+        is_in_cell = self._cell.is_shown and not self._is_suspended
+        if self._cell.widget is not None and is_in_cell:
             self._cell.freeze()
         self.close()
         return self
@@ -243,14 +303,16 @@ class LiveView(Closing):
         """Stop watching; what is on the screen stays, and can still be scrubbed."""
         atexit.unregister(self.close)
         _following.discard(self)
+        self._read_backlog()
+        self._is_suspended = False
         if self._latest is not None:
             self._latest.close()
         if self._session is not None:
             self._session.close()
         if self._recorder is not None:
             self._recorder.close()
-        if self.widget is not None:
-            self.widget.end()
+        if self._cell.widget is not None:
+            self._cell.widget.end()
         if self._page is not None:
             self._page.close()
         if self._guide is not None:
@@ -305,6 +367,7 @@ class LiveView(Closing):
         if name not in DEFAULTS:
             super().__setattr__(name, value)
         elif self._session is not None:
+            self._read_backlog()
             self._session.set({name: value})
         else:
             self._settings.change({name: value})
@@ -316,9 +379,11 @@ class LiveView(Closing):
         return f"<LiveView of {len(self._cluster)} {name} nodes, {place[self._where]}>"
 
     def _repr_mimebundle_(self, **_: Any) -> dict[str, Any]:
+        self._resume()
         return self._cell.mime_bundle()
 
     def _ipython_display_(self) -> None:
+        self._resume()
         self._cell.show_value()
 
     def _still_of_call(self, style: dict[str, Any]) -> Still:
@@ -358,6 +423,10 @@ class LiveView(Closing):
         return still_of_view(scene, session.path, layout, style, trace, session.call)
 
 
+def _new_display_id() -> str:
+    return f"p2pkit-{secrets.token_hex(8)}"
+
+
 class CellOutput:
     """A view's output in a notebook cell, displayed once and replaceable later.
 
@@ -370,7 +439,7 @@ class CellOutput:
         self.widget: Any = None
         self.recording = ""  # HTML that embeds a recording in place of the still
         self.guide: GuidedRun | None = None  # has a still of its own
-        self.name = f"p2pkit-{secrets.token_hex(8)}"
+        self.name = _new_display_id()
         self._shown_in: int | None = None  # the cell that `show` was called in
 
     @property
@@ -403,6 +472,11 @@ class CellOutput:
     def freeze(self) -> None:
         """Replace the displayed live view with a static image of it."""
         self._display(self._still(), update=True)
+
+    def leave(self) -> None:
+        """Leave the outputs so far as they are, whatever is displayed later."""
+        self.name = _new_display_id()
+        self.recording = ""
 
     def mime_bundle(self) -> dict[str, Any]:
         """Return the MIME bundle: the widget, the still, and plain text."""

@@ -150,6 +150,9 @@ class OverlayWidget(anywidget.AnyWidget):
         session.listeners.append(self._on_settings)
         self._port = AcknowledgedConnection(self.send_text, _call_in_kernel)
         session.subscribe(self._port)
+        self._start_pings()
+
+    def _start_pings(self) -> None:
         self._ended = Future[None]()
         BACKGROUND.submit(_keep_pinging(WeakMethod(self._ping), self._ended))
 
@@ -192,6 +195,14 @@ class OverlayWidget(anywidget.AnyWidget):
         # At exit no view opens any more, and zmq would tear a message of over 64 kB.
         if threading.main_thread().is_alive():
             self.opening = encode_json(self._session.hello(live=False))
+
+    def resume(self) -> None:
+        """Undo `end`, for a session that has resumed."""
+        self._sent = 0
+        self._got_hello = False
+        self._port.acknowledge()
+        self.opening = self._session.hello_text()
+        self._start_pings()
 
     def __repr__(self) -> str:
         return "<OverlayWidget>"

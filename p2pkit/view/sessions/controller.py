@@ -83,9 +83,9 @@ class Controller:
         self._last_outcome = new[0] if new else last
         return [outcome for outcome in reversed(new) if outcome.name != "workload"]
 
-    def on_rewind(self, at_s: float) -> None:
+    def on_rewind(self, at_s: float, run: Any) -> None:
         """Discard the history and settings that a rewind has undone."""
-        self.run = self.cluster.run
+        self.run = run
         count = self.cluster.journal.count
         self.first_call = min(self.first_call, count)
         self.start_s = min(self.start_s, at_s)

@@ -4,18 +4,14 @@ from collections.abc import Iterable, Mapping, Sequence
 from itertools import accumulate
 from typing import Any
 
-from msgspec.structs import replace
-
 from p2pkit.core import LocalProtocolError
 from p2pkit.observe.frames import Film, Frame, Mark, Scene
 from p2pkit.view.model.layout import EAGER, ID_LAYOUTS, Layouter, Position, overlay_of
 from p2pkit.view.model.picture import KEY_MARKER, MESSAGE_COLORS, message_colors
 from p2pkit.view.model.route import layout_beside_figure
 from p2pkit.view.render.network import overlay_model
+from p2pkit.view.sessions.history import MAX_HISTORY_ITEMS, History
 from p2pkit.view.sessions.messages import plain_frame
-
-MAX_HISTORY_ITEMS = 150_000
-"""Maximum history that a view keeps for scrubbing, in `Frame.items`."""
 
 MAX_INITIAL_ITEMS = 20_000
 """Maximum history sent to a new tab or saved in a page: a few megabytes."""
@@ -38,14 +34,18 @@ class FrameStore:
         is_default: bool = False,
     ) -> None:
         self._is_default = is_default
-        self.film = Film(MAX_HISTORY_ITEMS)
+        self.history = History()
         self._layouter = Layouter(layout, id_bits)
         self._id_bits = id_bits
         self._resting: Layouter | None = None  # while a figure has changed the layout
         self.key: int | None = None  # the path's target key, if it is a lookup
         self.colors = message_colors(important[: len(MESSAGE_COLORS)])
         self._fixed_colors = bool(important)
-        self._number = self._offset = 0  # last frame number; offset of the feed's
+
+    @property
+    def film(self) -> Film:
+        """The recorded frames."""
+        return self.history.film
 
     @property
     def places(self) -> dict[str, Position | None]:
@@ -97,14 +97,8 @@ class FrameStore:
 
         Its `after` field is the previous frame's number, so a view can detect a gap.
         """
-        after = self._number
-        if self._offset:
-            frames = [
-                replace(frame, number=frame.number + self._offset) for frame in frames
-            ]
-        for frame in frames:
-            self.film.append(frame)
-            self._number = frame.number
+        after = self.history.number
+        frames = self.history.append(frames)
         # Update the layout only if needed: copying the scene for every batch is costly.
         is_due = any(self._needs_layout(frame) for frame in frames)
         places: dict[str, Position | None] = {}
@@ -130,29 +124,8 @@ class FrameStore:
 
     def rewind(self, at_s: float, frames: Sequence[Frame]) -> None:
         """Drop the frames from `at_s` on, and continue with a new feed's frames."""
-        kept = [frame for frame in self._frames() if frame.at_s < at_s]
-        self.film = Film(MAX_HISTORY_ITEMS)
-        self._offset = self._number
-        for frame in kept:
-            self.film.append(frame)
-        old = self.film.scene()
-        whole = frames[0]
-        names = {node.name for node in whole.nodes}
-        edges = set(whole.linked)
-        holding = {(note.at_s, note.text) for note in whole.notes}
-        ended = [
-            replace(note, until_s=at_s)
-            for key, note in old.notes.items()
-            if note.until_s is None and key not in holding
-        ]
-        change = replace(
-            whole,
-            gone=tuple(name for name in old.nodes if name not in names),
-            linked=tuple(edge for edge in whole.linked if edge not in old.edges),
-            unlinked=tuple(edge for edge in old.edges if edge not in edges),
-            notes=(*ended, *whole.notes),
-        )
-        self.append([change, *frames[1:]], at_s)
+        self.history.drop_from(at_s)
+        self.append(self.history.switch_feed(frames, at_s), at_s)
 
     def mark(self, number: int, index: int) -> Mark:
         """Return a recorded message or event marker, by frame number and index."""
@@ -202,19 +175,16 @@ class FrameStore:
 
     def first_frames(self) -> list[Frame]:
         """Return a full snapshot and the oldest frames, up to `MAX_INITIAL_ITEMS`."""
-        first, *frames = self._frames()
+        first, *frames = self.history.frames()
         return [first, *frames[: _count_fitting(frames)]]
 
     def last_frames(self) -> list[Frame]:
         """Return a full snapshot and the newest frames, up to `MAX_INITIAL_ITEMS`."""
-        first, *frames = self._frames()
+        first, *frames = self.history.frames()
         count = _count_fitting(frames[::-1])
         if count < len(frames):
             first = self.film.scene(frames[-count - 1].at_s).frame()
         return [first, *(frame for frame in frames if frame.number > first.number)]
-
-    def _frames(self) -> list[Frame]:
-        return [self.film.scene(-1.0).frame(), *self.film.between(-1.0, float("inf"))]
 
 
 def _count_fitting(frames: Sequence[Frame]) -> int:

@@ -3,6 +3,9 @@
 A session does nothing by itself. Its owner calls `tick` to advance virtual time, and
 `pump` to forward the cluster's frames to every connection. `start` leaves both calls,
 and the commands, to the threads of `view.workers`; a browser has no threads.
+
+A session that is shown nowhere can be suspended. It then has no threads and no feed,
+and `pump` reads what it has missed from its cluster's backlog.
 """
 
 import threading
@@ -29,6 +32,7 @@ from p2pkit.view.render.operation.figure import (
 )
 from p2pkit.view.render.stills import Call
 from p2pkit.view.sessions import commands, messages, panels
+from p2pkit.view.sessions.backlog import Bookmark
 from p2pkit.view.sessions.controller import Controller, HistoryLine
 from p2pkit.view.sessions.frame_store import FrameStore
 from p2pkit.view.sessions.workers import SessionThreads
@@ -55,6 +59,8 @@ MAX_LOOKS_SO_FAR = 1_000
 """Maximum looks drawn for each of those updates; the last update has all steps."""
 
 ENDED_TEXT = "The cluster is closed; this is its recording."
+
+SUSPENDED_TEXT = "A later cell watches this cluster; this is the recording until then."
 
 NO_PATH: dict[str, Any] = {"type": "play", "number": 0, "hops": []}
 
@@ -121,6 +127,16 @@ class Session:
         clock = self.controller.clock
         return clock is not None and clock.is_running
 
+    @property
+    def is_suspended(self) -> bool:
+        """Whether the session reads frames only when asked, and sends nothing."""
+        return isinstance(self._feed, Bookmark)
+
+    @property
+    def is_live(self) -> bool:
+        """Whether its views get frames and can send commands."""
+        return not (self.has_ended or self.is_suspended)
+
     def _open(self, cluster: Any, places: Mapping[str, Position] | None = None) -> None:
         run = getattr(cluster, "run", None)  # a capture or a stored run has none
         open_feed = run.watching.open_feed if run else cluster.frames
@@ -138,7 +154,7 @@ class Session:
         with self._lock:
             self.controller = desk
             self.frame_store = reel
-            self._feed = feed
+            self._feed: Any = feed
             self._description = described
             self._id_bits = bits or 160
             self._rewinds = len(cluster.journal.rewinds) if desk.run else 0
@@ -165,6 +181,67 @@ class Session:
         self._threads = SessionThreads(self)
         self._threads.start()
 
+    def suspend(self) -> None:
+        """Stop the threads, the clock and the churn, and tell the views so."""
+        if self._threads is not None:
+            self._threads.detach()
+            self._threads = None
+        self.controller.close()
+        self.catch_up()
+        if self.has_ended:
+            return
+        bookmark = Bookmark(self.cluster, MARKS_HZ)
+        self.broadcast({"type": "ended", "text": SUSPENDED_TEXT})
+        self._feed.close()
+        self._feed = bookmark
+
+    def resume(self) -> None:
+        """Catch up with the cluster, and go on as before `suspend`."""
+        self.catch_up()
+        if self.has_ended:
+            return
+        feed = self.controller.run.watching.open_feed(MARKS_HZ)
+        with close_on_error(feed):
+            self._splice(feed.take(TIMEOUT_S))
+        self._feed.close()
+        self._feed = feed
+        self.start()
+
+    def abandon(self) -> None:
+        """End a suspended session that nobody will read again."""
+        self.has_ended = True
+        self._feed.close()
+
+    def _read_backlog(self) -> None:
+        """Store what was missed while suspended; end if the cluster is closed."""
+        with self._feed_lock:
+            if (missed := self._feed.read()) is None:
+                return
+            if rewinds := missed.rewinds[self._rewinds :]:
+                self._rewinds = len(missed.rewinds)
+                self._undo_rewound(rewinds, missed.run)
+            if missed.frames:
+                self._splice(missed.frames)
+            if missed.is_cluster_closed:
+                self.end()
+            else:
+                self.refresh()
+
+    def _undo_rewound(self, rewinds: list[float], run: Any) -> None:
+        """Drop what the rewinds to these times have undone during a suspension."""
+        self.controller.on_rewind(min(rewinds), run)
+        with self._lock:
+            self.frame_store.history.drop_from(min(rewinds))
+            self._reset_view_state()
+        self.set({"at_s": None, "paused": False})
+        if self._dismissed and self._dismissed.operation.began_s >= rewinds[-1]:
+            self._dismissed = None  # it was made after them
+
+    def _splice(self, frames: list[Frame]) -> None:
+        """Store frames from another feed, of which the first is a full snapshot."""
+        history = self.frame_store.history
+        self._store_frames(self._feed, history.switch_feed(frames, frames[0].at_s))
+
     def tick(self) -> None:
         """Advance virtual time by one tick, if the view's clock is running."""
         if (clock := self.controller.clock) is not None:
@@ -175,6 +252,9 @@ class Session:
 
         It waits up to `wait_s` for a frame. Only one thread may call it.
         """
+        if self.is_suspended:
+            self._read_backlog()
+            return
         feed = self._feed
         try:
             self._store_frames(feed, feed.take(wait_s))
@@ -213,7 +293,7 @@ class Session:
     def offer(self, menu: ProtocolMenu) -> None:
         """Show a menu of protocols."""
         self.menu = menu
-        changes = self._metadata(live=not self.has_ended)
+        changes = self._metadata(live=self.is_live)
         self.broadcast({"type": "about", "changes": changes})
 
     def follow_rewind(self) -> bool:
@@ -226,7 +306,7 @@ class Session:
             at_s = min(rewinds[self._rewinds :])
             self._rewinds = len(rewinds)
             feed = desk.cluster.run.watching.open_feed(MARKS_HZ)
-            desk.on_rewind(at_s)
+            desk.on_rewind(at_s, desk.cluster.run)
             with self._lock:
                 self._feed = feed
                 self.frame_store.rewind(at_s, feed.take(TIMEOUT_S))
@@ -280,8 +360,9 @@ class Session:
         """Send a view connection the full state, and subscribe it to updates."""
         with self._lock:
             port.send(self.hello_text())
-            if self.has_ended:
-                port.send(messages.encode_json({"type": "ended", "text": ENDED_TEXT}))
+            if not self.is_live:
+                text = ENDED_TEXT if self.has_ended else SUSPENDED_TEXT
+                port.send(messages.encode_json({"type": "ended", "text": text}))
             self.subscribe(port)
 
     def subscribe(self, port: ViewConnection) -> None:
@@ -306,7 +387,7 @@ class Session:
             frames = frames or self.frame_store.last_frames()
             return {
                 "type": "hello",
-                "about": self._metadata(live=live and not self.has_ended),
+                "about": self._metadata(live=live and self.is_live),
                 **self.frame_store.initial_state(frames),
                 "settings": self.settings.as_dict(),
                 "play": self._playing,
@@ -324,7 +405,7 @@ class Session:
                 except LocalProtocolError as error:
                     text = messages.error_message(error)
                     self.broadcast({"type": "lost", "text": text})
-            case {"type": "command"} if not self.has_ended:
+            case {"type": "command"} if self.is_live:
                 if self._threads is not None:
                     self._threads.workers.submit(message, answer)
                 else:
@@ -451,7 +532,8 @@ class Session:
             self.broadcast(self.frame_store.relayout(layout))
 
     def broadcast(self, message: Mapping[str, Any]) -> None:
-        self.broadcast_text(messages.encode_json(message))
+        if not self.is_suspended:
+            self.broadcast_text(messages.encode_json(message))
 
     def broadcast_text(self, text: str) -> None:
         """Send an already encoded message to every connected view."""

@@ -62,6 +62,7 @@ class SessionThreads:
         self.done = threading.Event()
         self._session = session
         self._stop = threading.Event()
+        self._is_detached = False
         self._pumped = threading.Condition()
         self._pump_count = 0
         self._pump_thread: threading.Thread | None = None
@@ -82,6 +83,12 @@ class SessionThreads:
     def stop(self) -> None:
         """Signal the threads to end the session, without waiting for them."""
         self._stop.set()
+
+    def detach(self) -> None:
+        """Stop working for the session without ending it, and wait until that is so."""
+        self._is_detached = True
+        self.finish_commands()
+        self.join()
 
     def resume_ticks(self) -> None:
         """Call `tick` for as long as the clock is running."""
@@ -115,7 +122,8 @@ class SessionThreads:
                 self._session.pump(wait_s)
         if self._stop.is_set() or self._session.has_ended:
             with self._stopping_on_error():
-                self._session.end()
+                if not self._is_detached:
+                    self._session.end()
             self.finish_commands()
             self.done.set()
         self._count_pump()

@@ -243,6 +243,34 @@ def test_a_slow_page_follows_the_cluster_and_reports_a_silent_kernel(lab, browse
 
 
 @thorough
+def test_an_earlier_view_is_live_when_it_is_shown_again(lab, browser):
+    cells = (
+        CELLS[0].replace("processes=2", "carrier='virtual'"),
+        "view = watch(cluster)",
+        "watch(cluster).freeze()\ncluster.add();",
+        "view",
+        "cluster.add();",
+    )
+    lab.write("again.ipynb", *cells)
+    with browser.new_page(viewport={"width": 1280, "height": 3000}) as tab:
+        notebook, visitor = Notebook(lab, tab, "again.ipynb").open(), Visitor(tab)
+        notebook.run(0)
+        notebook.run(1)
+        visitor.drawn()
+        notebook.run(2)
+        tab.wait_for_selector(".p2pkit", state="detached")
+
+        notebook.run(3)
+        visitor.drawn()
+        visitor.until("view => view.about.live && view.film.latest.nodes.size === 17")
+        notebook.run(4)
+
+        visitor.until("view => view.film.latest.nodes.size === 18")
+        assert tab.locator(".p2pkit").count() == 1
+        assert tab.locator(".p2pkit-still img").count() == 2
+
+
+@thorough
 def test_unconfigured_jupyterlab_also_saves_the_views_last_picture(browser, tmp_path):
     pytest.importorskip("jupyterlab")
     virtual = CELLS[0].replace("processes=2", "carrier='virtual'")
