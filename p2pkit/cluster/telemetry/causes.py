@@ -166,6 +166,7 @@ class CauseLog:
             self._end_looks()
         self._log_looks()
         self._standing = StandingWork()
+        self._standing_s = -inf  # when it was last listed
         self._log_standing()
         self.install()
 
@@ -314,6 +315,9 @@ class CauseLog:
 
     def _log_standing(self) -> None:
         now_s = self._now()
+        if now_s == self._standing_s:  # a view asks several times in one virtual moment
+            return
+        self._standing_s = now_s
         nodes = self._nodes.values()
         timers = [timer for _, timer in self._driver._timers()]
         timers += [timer for node in nodes for timer in node.held_timers]

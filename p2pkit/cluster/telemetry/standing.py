@@ -47,15 +47,16 @@ class StandingWork:
 
     def _of_timers(self, timers: Iterable[NodeTimer]) -> Iterator[Standing]:
         for timer in timers:
-            node = timer.node
-            if node is None or timer.is_canceled or type(timer._serves) is Stated:
+            node = timer._node
+            call: Any = timer._call
+            if node is None or call is None or type(timer._serves) is Stated:
                 continue
-            call: Any = timer.call
             while isinstance(call, partial):
                 call = call.func
             module = getattr(call, "__module__", None) or ""
             name = getattr(call, "__qualname__", "")
-            if title := self._title_of(type(node.protocol), module, name, _TIMER):
+            title = self._title_of(type(node.protocol), module, name, _TIMER)
+            if title and not timer.is_canceled:
                 waits = timer._serves() if timer._serves else [(timer._cause, 0.0)]
                 for cause, _ in waits:
                     yield Standing(node.name, cause & ~VIA_TIMER, title)
