@@ -3,7 +3,7 @@
 - A scene: ``start``, then ``director``, which runs ``scripts`` and ``actions``.
 - A guide or an example: ``examples``, ``scenario``, ``slides``.
 - One operation: ``joined_log``, ``membership``, ``broadcasts``, ``background``,
-  ``following``; ``silent_call`` if it sent nothing.
+  ``uncounted``, ``following``; ``silent_call`` if it sent nothing.
 - Its steps: ``lookup_steps``, ``narration``, ``steps``, ``packets``.
 - What its picture says: ``story``, ``story_builder``, ``hops``, ``path_story``,
   ``story_text``.

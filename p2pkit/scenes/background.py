@@ -6,7 +6,7 @@ in which its count may be a lower bound although it has ended.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from functools import cached_property
 from itertools import chain
 from math import inf
@@ -20,7 +20,6 @@ from p2pkit.scenes.joined_log import Cause, JoinedLog, LoggedMessage, cause_at, 
 
 if TYPE_CHECKING:
     from p2pkit.cluster.control.run import ClusterRun
-    from p2pkit.scenes.membership import Membership
 
 QUIET_S = 1.5
 """Seconds without a message after which no periodic round is expected to carry it."""
@@ -154,31 +153,3 @@ class Background:
                     delay_s = message.sent.at_s - end.arrived_s
                     if 0 <= delay_s <= QUIET_S:
                         yield message
-
-
-def uncounted(
-    log: JoinedLog, memberships: Sequence[Membership]
-) -> tuple[set[str], int]:
-    """Return the titles of the timers and tasks that may have sent for operations.
-
-    Also return how many messages with other causes were sent while they lasted.
-    """
-    causes = set[Cause]().union(*(members.sole_causes for members in memberships))
-    nodes = set[str]().union(*(members.nodes for members in memberships))
-    titles = {
-        entry.kind
-        for entry in log.standing
-        if entry.node in nodes and cause_of(entry) not in causes
-    }
-    if not titles:
-        return titles, 0
-    counted = set[LoggedMessage]().union(*(members.parents for members in memberships))
-    began_s = min(members.began_s for members in memberships)
-    ended_s = max(members.watched_until_s for members in memberships)
-    others = sum(
-        began_s <= message.sent.at_s <= ended_s and message not in counted
-        for message in chain.from_iterable(log.sends.values())
-    )
-    if not others and all(members.is_carried for members in memberships):
-        titles.clear()  # events have shown that all their messages were copies
-    return titles, others

@@ -12,7 +12,7 @@ import sys
 from collections import defaultdict
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from p2pkit.cluster.control.operations import FollowedOperation
 from p2pkit.cluster.injection.schedule import has_pending_steps
@@ -22,7 +22,6 @@ from p2pkit.core import CaptureError, validate
 from p2pkit.observe.capture.packets import Packets, reserved
 from p2pkit.protocols.wording import counted, listed
 from p2pkit.scenes.attack import Attack, attack_of
-from p2pkit.scenes.background import uncounted
 from p2pkit.scenes.cost_packets import Selection
 from p2pkit.scenes.joined_log import JoinedLog
 from p2pkit.scenes.membership import Membership, dead_nodes
@@ -34,6 +33,7 @@ from p2pkit.scenes.story_text import (
     some_names,
     uncounted_note,
 )
+from p2pkit.scenes.uncounted import uncounted
 
 if TYPE_CHECKING:
     from p2pkit.cluster.cluster import Cluster
@@ -167,25 +167,17 @@ def measure_cost(
         is_alone = not any(built.told for built in stories if built is not own)
         of_shown = selection if is_alone else Selection(run, everything, [own])
         shown.captured = len(own.told), of_shown.account()
-    titles, others = uncounted(log, memberships)
-    keys = _gap_keys(memberships)
-    is_empty = not any(members.parents for members in memberships)
-    cost.is_lower_bound = bool(keys or (titles and is_empty))
-    if titles:
-        keys.discard("rounds")  # their own note says more
-    gaps = [*selection.gaps(), *_gaps(keys, stories, timeout_s, is_timed_out)]
-    may_send_later = any(members.may_send_later for members in memberships)
-    if is_empty and may_send_later and not (titles or keys):
-        gaps.append("Nothing was sent for these calls, unless maintenance does it.")
+    caveats = _caveats(log, memberships, stories, timeout_s, is_timed_out)
+    gaps = [*selection.gaps(), *caveats.gaps]
     if unmeasured:
         gaps.append(
             f"Incomplete: calls from callbacks are not counted ({unmeasured:,}); "
             "make them in the block itself."
         )
-    cost.is_lower_bound |= bool(gaps)
+    cost.is_lower_bound = caveats.is_lower_bound or bool(gaps)
     cost.notes = [
         *gaps,
-        *([uncounted_note(titles, others)] if titles else []),
+        *caveats.uncounted,
         *_not_awaited(memberships, cluster.now()),
         *gap_notes((), log.class_error),
         *selection.remarks(),
@@ -194,6 +186,33 @@ def measure_cost(
         logging.getLogger("p2pkit").warning("%s", cost)
     else:
         print(cost)  # noqa: T201
+
+
+class _Caveats(NamedTuple):
+    """What the log says against the count of some calls."""
+
+    gaps: list[str]  # each makes it a lower bound
+    uncounted: list[str]  # the note on timers that may send for any call
+    is_lower_bound: bool
+
+
+def _caveats(
+    log: JoinedLog,
+    memberships: list[Membership],
+    stories: list[StoryBuilder],
+    timeout_s: float,
+    is_timed_out: bool,
+) -> _Caveats:
+    keys = _gap_keys(memberships)
+    is_empty = not any(members.parents for members in memberships)
+    titles, others = uncounted(log, memberships)
+    if titles:  # their note says more than that on rounds
+        gaps = list(_gaps(keys - {"rounds"}, stories, timeout_s, is_timed_out))
+        return _Caveats(gaps, [uncounted_note(titles, others)], is_empty or bool(keys))
+    gaps = list(_gaps(keys, stories, timeout_s, is_timed_out))
+    if is_empty and not keys and any(members.may_send_later for members in memberships):
+        gaps.append("Nothing was sent for these calls, unless maintenance does it.")
+    return _Caveats(gaps, [], bool(gaps))
 
 
 def _gap_keys(memberships: list[Membership]) -> set[str]:

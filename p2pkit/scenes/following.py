@@ -13,7 +13,6 @@ from p2pkit.cluster.control.operations import FollowedOperation
 from p2pkit.core import Record
 from p2pkit.observe.paths import Hop
 from p2pkit.scenes.attack import attack_of
-from p2pkit.scenes.background import uncounted
 from p2pkit.scenes.broadcasts import Broadcasts
 from p2pkit.scenes.joined_log import JoinedLog, cause_of
 from p2pkit.scenes.membership import Membership, dead_nodes
@@ -31,6 +30,7 @@ from p2pkit.scenes.story_text import (
     uncounted_note,
     with_caveat,
 )
+from p2pkit.scenes.uncounted import uncounted
 
 if TYPE_CHECKING:
     from p2pkit.cluster.control.run import ClusterRun
