@@ -5,8 +5,10 @@
 from collections.abc import Iterator, Sequence
 from itertools import compress
 from math import isfinite
+from statistics import median_low
 from typing import NamedTuple
 
+from p2pkit.core import brief
 from p2pkit.observe.inputs.edges import FORMAT_HINT, MISSING_VALUES, Edges, edges_of
 from p2pkit.observe.inputs.tables import (
     FormatError,
@@ -17,6 +19,8 @@ from p2pkit.observe.inputs.tables import (
 )
 
 NO_ENTRY = MISSING_VALUES | {"--", "---", "\u2013", "\u2014"}
+
+ENTRY_HINT = "is no number from 0 up: write a plain number, or 0 where there is no edge"
 
 _Matrix = list[list[float]]
 
@@ -35,6 +39,8 @@ def stated_matrix(rows: Sequence[Row], header: bool | None) -> Edges:
     for layout in _layouts(rows, header):
         if matrix := _parse_matrix(layout.rows, layout.first_column):
             return _edges_in_matrix(matrix, layout.names)
+        if layout.is_labeled_twice:
+            _reject_invalid_square(layout)
     _reject_invalid_entries(rows)
     raise FormatError(
         "a matrix must be square and hold numbers from 0 up; this table has "
@@ -44,6 +50,7 @@ def stated_matrix(rows: Sequence[Row], header: bool | None) -> Edges:
 
 def recognized_matrix(rows: Sequence[Row], header: bool | None) -> Edges | None:
     """Read a table that is certainly a matrix; return None if it resembles none."""
+    damaged = []
     for layout in _layouts(rows, header):
         if layout.is_labeled_twice:
             matrix = _parse_matrix(layout.rows, layout.first_column)
@@ -51,6 +58,11 @@ def recognized_matrix(rows: Sequence[Row], header: bool | None) -> Edges | None:
             matrix = _unmistakable_matrix(layout.rows, layout.first_column)
         if matrix:
             return _edges_in_matrix(matrix, layout.names)
+        if layout.is_labeled_twice or _is_matrix_but_for_typos(layout, rows[0]):
+            damaged.append(layout)
+    if damaged and not _may_be_list(rows):
+        _reject_invalid_square(damaged[-1])
+    _reject_unequal_labels(rows)
     _reject_possible_matrix(rows)
     _reject_damaged_matrix(rows)
     return None
@@ -225,15 +237,99 @@ def _reject_damaged_matrix(rows: Sequence[Row]) -> None:
     )
 
 
+def _may_be_list(rows: Sequence[Row]) -> bool:
+    """Return whether a table may resemble a matrix only by chance.
+
+    The top row repeats the left column in some lists of three edges, and in an
+    adjacency list that begins with a hub.
+    """
+    nodes = {row.cells[0] for row in rows}
+    is_adjacency_list = all(
+        nodes.issuperset(row.cells) and row.cells[0] not in row.cells[1:]
+        for row in rows
+    )
+    return bool(rows[0].cells[0]) and (width_of(rows) == 2 or is_adjacency_list)
+
+
+def _is_matrix_but_for_typos(layout: _Layout, top: Row) -> bool:
+    """Return whether a few invalid entries keep a square from being unmistakable."""
+    _, rows, first_column, _ = layout
+    corner, *border = top.cells
+    has_numeric_labels = parse_number(corner) is None and len({*border}) == len(border)
+    if rows[0] is top and not first_column and has_numeric_labels:
+        return False
+    typos = [
+        (number, column)
+        for number, row in enumerate(rows)
+        for column, cell in enumerate(row.cells[first_column:])
+        if _parse_entry(cell) is None
+    ]
+    if not 0 < len(typos) <= len(rows) // 2:
+        return False
+    corrected = [list(row.cells) for row in rows]
+    for number, column in typos:
+        if column >= len(rows):
+            return False
+        mirrored = rows[column].cell(first_column + number)
+        is_valid = _parse_entry(mirrored) is not None
+        corrected[number][first_column + column] = mirrored if is_valid else "0"
+    square = [Row(0, tuple(cells)) for cells in corrected]
+    return _unmistakable_matrix(square, first_column) is not None
+
+
+def _reject_unequal_labels(rows: Sequence[Row]) -> None:
+    """Reject a matrix in which one row is missing, or has a wrong label or length.
+
+    The other rows show what it is: each has no entry in the column of its own label.
+    """
+    top, *body = rows
+    widths = [len(row.cells) for row in body]
+    count = median_low(widths or [0]) - 1
+    if count < 3 or abs(len(body) - count) > 1 or len(top.cells) - count not in (0, 1):
+        return
+    labels = top.cells[-count:]
+    columns = {label.lower(): column for column, label in enumerate(labels, 1)}
+    own_entries = [
+        _parse_entry(row.cell(column))
+        for row in body
+        if (column := columns.get(row.cells[0].lower()))
+    ]
+    if own_entries.count(0) < max(2, count - 2) or _may_be_list(rows):
+        return
+    left = tuple(row.cells[0] for row in body)
+    if left == labels:
+        _reject_invalid_square(_Layout(labels, body, first_column=1))
+    raise FormatError(
+        "a matrix must have the same labels on top and on the left, each once and in "
+        f"the same order; this has {brief(labels)} on top, and {brief(left)} on the "
+        "left"
+    )
+
+
+def _reject_invalid_square(layout: _Layout) -> None:
+    """Name the first cell of a matrix that is invalid, or lies outside its square."""
+    names = layout.names
+    for name, row in zip(names, layout.rows, strict=True):
+        entries = row.cells[layout.first_column :]
+        for column, cell in zip(names, entries, strict=False):
+            if _parse_entry(cell) is None:
+                raise FormatError(
+                    f"{cell!r} in {row}, row {name!r} and column {column!r} of the "
+                    f"matrix, {ENTRY_HINT}"
+                )
+        if len(entries) > len(names):
+            raise FormatError(
+                f"{row} has {len(entries)} entries, but the matrix has {len(names)} "
+                "columns: delete the extra ones"
+            )
+
+
 def _reject_invalid_entries(rows: Sequence[Row]) -> None:
     """Name the first invalid entry outside the row and column that may be labels."""
     for row in rows[1:]:
         for cell in row.cells[1:]:
             if _parse_entry(cell) is None:
-                raise FormatError(
-                    f"{cell!r} in {row} is no number from 0 up: write a plain number, "
-                    "or 0 where there is no edge"
-                )
+                raise FormatError(f"{cell!r} in {row} {ENTRY_HINT}")
 
 
 def _edges_in_matrix(matrix: _Matrix, names: Sequence[str]) -> Edges:

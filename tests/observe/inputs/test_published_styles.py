@@ -192,3 +192,33 @@ def test_header_decides_whether_numbers_around_a_matrix_are_labels(saved):
 def test_churn_trace_with_only_counts_of_zero_has_no_session(saved):
     with pytest.raises(P2PError, match=r"there is no session: line 1 \('ann 0'\)"):
         read_churn(saved("ann 0\nbob 0\n"))
+
+
+@pytest.mark.parametrize("typo", ["O", "lost", "-1", "3ms"])
+@pytest.mark.parametrize("top", [False, True])
+@pytest.mark.parametrize("left", [False, True])
+@pytest.mark.parametrize("separator", [",", " "])
+def test_a_mistyped_cell_of_a_matrix_is_named(saved, separator, top, left, typo):
+    text = matrix("0", separator, top, left).replace("3", typo, 1)
+    cell = "row 'b' and column 'c'" if top or left else "row '1' and column '2'"
+
+    with pytest.raises(P2PError, match=f"'{typo}' in line {2 + top} .* {cell}"):
+        read_topology(saved(text))
+
+
+@pytest.mark.parametrize(
+    ("rows", "why"),
+    [
+        ("1,0,7,9 2,7,0,8,4 3,9,8,0", "line 3 .* has 4 entries"),
+        ("1,0,7,9 z,7,0,8 3,9,8,0", "the same labels"),
+        ("1,0,7,9 3,9,8,0", "the same labels"),
+    ],
+)
+def test_a_matrix_with_a_damaged_row_is_refused(saved, rows, why):
+    with pytest.raises(P2PError, match=why):
+        read_topology(saved("\n".join(["node,1,2,3", *rows.split()])))
+
+
+@pytest.mark.parametrize("text", ["a,b\na,c\nb,c", "a b c\nb a c\nc a b"])
+def test_a_list_whose_top_row_repeats_its_left_column_is_no_matrix(saved, text):
+    assert edges(read_topology(saved(text))) == [("a", "b"), ("a", "c"), ("b", "c")]
