@@ -17,6 +17,7 @@ import msgspec
 
 from p2pkit.core import ClusterError, brief
 from p2pkit.core._attributed import Attributed, compared_attributes, without_attributes
+from p2pkit.observe._library_objects import is_sentinel, may_be_sentinel, reduce_by_name
 
 ATOMIC_TYPES = frozenset({type(None), bool, int, float, str, bytes})
 """Immutable scalar types, whose values need no copy."""
@@ -58,10 +59,27 @@ class _Reducers(dict[type, Callable[[Any], Any]]):
     """A pickler's dispatch table, which examines each struct class once."""
 
     def __missing__(self, kind: type) -> Callable[[Any], Any]:
-        if not issubclass(kind, msgspec.Struct) or kind in copyreg.dispatch_table:
+        if kind in copyreg.dispatch_table:
             return copyreg.dispatch_table[kind]
-        self[kind] = struct_reducer(kind) or methodcaller("__reduce_ex__", 5)
+        if issubclass(kind, msgspec.Struct):
+            self[kind] = struct_reducer(kind) or methodcaller("__reduce_ex__", 5)
+        elif may_be_sentinel(kind):
+            self[kind] = _reduce_sentinel
+        else:
+            raise KeyError(kind)
         return self[kind]
+
+
+def _reduce_sentinel(value: Any) -> Any:
+    by_name = is_sentinel(value) and reduce_by_name(value, _cloudpickled)
+    return by_name or value.__reduce_ex__(5)
+
+
+def _cloudpickled(value: Any) -> bytes:
+    import cloudpickle  # type: ignore[import-untyped]  # ships no types
+
+    data: bytes = cloudpickle.dumps(value)
+    return data
 
 
 def pickled(value: Any) -> bytes:
@@ -98,10 +116,8 @@ def copied(value: Any) -> Any:
         return _copied_in_process(value)
     with suppress(Exception):  # objects that only define `__deepcopy__`
         return deepcopy(value)
-    import cloudpickle  # type: ignore[import-untyped]  # ships no types
-
     try:  # views of dictionaries and of memory
-        return pickle.loads(cloudpickle.dumps(value))
+        return pickle.loads(_cloudpickled(value))
     except Exception as error:
         reason = (
             f"cannot copy {brief(value)} ({error}): arguments and results of a node's "

@@ -28,8 +28,8 @@ from pathlib import Path
 from types import FunctionType, ModuleType
 from typing import Any, NamedTuple
 
-from p2pkit.core.error_reports import LIBRARY_DIRS
 from p2pkit.core.task_methods import nested_code
+from p2pkit.observe._library_objects import is_installed_file
 
 
 class Source(NamedTuple):
@@ -95,8 +95,7 @@ def is_user_module(name: str) -> bool:
     file = vars(module).get("__file__")
     if file is None:  # made in memory, unless it is built in or part of a library
         return module.__spec__ is None and not _is_findable(name)
-    is_installed = file.startswith(LIBRARY_DIRS) or "-packages" + os.sep in file
-    return file.endswith(".py") and not is_installed
+    return file.endswith(".py") and not is_installed_file(file)
 
 
 def is_newer(name: str) -> bool:

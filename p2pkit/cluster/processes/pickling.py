@@ -1,6 +1,7 @@
 """Pickle values together with the code that another process needs to load them.
 
 Builds on cloudpickle. `modules` decides what goes by value, `classes` rebuilds classes.
+An object that an installed module holds goes by its name there.
 
 A function takes along only the globals that its code names, so ``eval`` and
 ``globals()`` do not find the others.
@@ -31,6 +32,8 @@ from p2pkit.cluster.processes.modules import ModulePolicy, Source
 from p2pkit.core import Id
 from p2pkit.core._inspect import aliased, get_annotations, substituted
 from p2pkit.core.task_methods import nested_code
+from p2pkit.observe import _library_objects
+from p2pkit.observe._library_objects import is_global
 from p2pkit.observe.values import ATOMIC_TYPES, pickled, struct_reducer
 from p2pkit.protocols.registry import package_of
 
@@ -67,7 +70,7 @@ class Packer:
         """
         if _is_plain(value):
             return pickle.dumps(value)
-        pickler = Pickler(self._modules, self._shared)
+        pickler = Pickler(self._modules, self._shared, is_setup=first)
         try:
             data = pickler.pack(value)
         except Exception as error:
@@ -129,13 +132,21 @@ class Call:
 
 
 class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
-    """Pickles one value. Without `policy` it is a reply, which carries no modules."""
+    """Pickles one value. Without `policy` it is a reply, which carries no modules.
 
-    def __init__(self, policy: ModulePolicy | None, shared: set[str]) -> None:
+    With `is_setup` the value is code and settings, which all nodes of a process share.
+    """
+
+    def __init__(
+        self, policy: ModulePolicy | None, shared: set[str], *, is_setup: bool = False
+    ) -> None:
         self._file = io.BytesIO()
         super().__init__(self._file)
         self._policy = policy
         self._shared = shared
+        self._is_setup = is_setup
+        self._copying: tuple[int, ...] = ()  # the libraries' objects that this is in
+        self._globals: set[tuple[int, str]] = set()  # of functions, by namespace
         self.classes: set[type] = set()  # pickled by value
         self.imported: set[str] = set()  # the user's modules and protocols, by name
         self.has_copied_generator = False
@@ -196,11 +207,15 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
             for home, kind in _GENERATOR_TYPES.items():
                 if isinstance(value, getattr(sys.modules.get(home), kind, ())):
                     self.has_copied_generator = True
+            if by_name := self._reduce_library_object(value):
+                return by_name
             reducer = struct_reducer(type(value))
             return reducer(value) if reducer else NotImplemented
         is_reply = self._policy is None
         if is_reply and isinstance(value, type) and value in classes.received:
             return classes.reduce_received(value)
+        if by_name := self._reduce_library_object(value):
+            return by_name
         home = getattr(value, "__module__", None) or "__main__"
         by_value = self._by_value(home)
         if isinstance(value, (type, FunctionType)) and not is_dispatcher(value):
@@ -208,6 +223,25 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
         if by_value or not is_global(value):
             return _reduce_wrapper(value)
         return NotImplemented
+
+    def _reduce_library_object(self, value: Any) -> classes.ReduceTuple | None:
+        if self._copying:  # what a copy holds is copied, but keeps its class
+            is_wanted = isinstance(value, type) and id(value) not in self._copying
+        else:
+            is_wanted = (
+                self._is_setup
+                or isinstance(value, (type, FunctionType))
+                or _library_objects.is_sentinel(value)
+            )
+        return _library_objects.reduce_by_name(value, self._copy) if is_wanted else None
+
+    def _copy(self, value: Any) -> bytes:
+        """Pickle a library's object itself, for a receiver that has another."""
+        pickler = Pickler(self._policy, self._shared)
+        pickler._copying = *self._copying, id(value)
+        data = pickler.pack(value)
+        self.classes |= pickler.classes
+        return data
 
     def _by_value(self, name: str) -> bool:
         """Return whether a module is pickled by value; if not, queue its source."""
@@ -256,6 +290,22 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
         if file not in self._lines and not os.path.isfile(file):
             self._lines[file] = linecache.getlines(file)  # a notebook cell's lines
         self._pending += (sys.modules[name] for name in modules.imported_by(function))
+        if self._is_setup:
+            self._share_collections(function, names)
+
+    def _share_collections(self, function: FunctionType, names: set[str]) -> None:
+        """Queue the libraries' lists, sets and dicts among a function's globals.
+
+        Pickle asks no reducer about these types, so they are replaced after loading.
+        """
+        scope = function.__globals__
+        for name in sorted(names & scope.keys()):
+            if (id(scope), name) in self._globals:
+                continue
+            self._globals.add((id(scope), name))
+            if place := _library_objects.find_collection(name, scope[name]):
+                share = _library_objects.share_collection
+                self._pending.append(Call(share, function, name, *place))
 
     def _reduce_module(self, module: ModuleType) -> Any:
         name = module.__name__
@@ -320,15 +370,6 @@ def protocol_package(name: str) -> list[str]:
         return []
     prefix = f"{package}."
     return [module for module in list(sys.modules) if f"{module}.".startswith(prefix)]
-
-
-def is_global(value: Any) -> bool:
-    """Return whether a value is found in its module under its own name."""
-    target: Any = sys.modules.get(value.__module__)
-    name = getattr(value, "__name__", "")  # a type alias has no qualified one
-    for part in getattr(value, "__qualname__", name).split("."):
-        target = getattr(target, part, None)
-    return target is value
 
 
 def is_dispatcher(value: Any) -> bool:

@@ -16,6 +16,7 @@ import msgspec
 
 from p2pkit.cluster.processes import classes, modules, pickling
 from p2pkit.core._inspect import get_annotations
+from p2pkit.observe._library_objects import is_global
 
 _CODE_FIELDS = (
     "co_code", "co_consts", "co_names", "co_varnames", "co_freevars", "co_cellvars",
@@ -71,7 +72,7 @@ class _Describer(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
             return [name, _attributes(value)]
         home = value.__module__ or "__main__"
         name = getattr(value, "__qualname__", "")
-        if _is_library(home) and (home == "builtins" or pickling.is_global(value)):
+        if _is_library(home) and (home == "builtins" or is_global(value)):
             return [home, name, self._patches(home)]
         if isinstance(value, type):
             # First, since reading the annotations creates that attribute.

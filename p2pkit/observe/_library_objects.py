@@ -1,0 +1,253 @@
+"""Objects that installed modules hold, which must stay themselves in another process.
+
+Pickle copies a sentinel such as ``dataclasses.MISSING``, and cloudpickle copies a class
+whose variable has another name. A test with ``is`` or ``isinstance`` then fails.
+
+Such an object is sent as its name, a digest of its content, and a copy. The receiver
+takes its own object of that name if the digest is the same. If not, the sender has
+edited or replaced the object, and the receiver loads the copy.
+"""
+
+import copyreg
+import hashlib
+import importlib
+import os
+import pickle
+import sys
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from enum import Enum
+from functools import lru_cache
+from types import FunctionType, GenericAlias, ModuleType, UnionType
+from typing import Any
+
+from p2pkit.core._attributes import SCALARS
+from p2pkit.core.error_reports import LIBRARY_DIRS
+
+MAX_PARTS = 5_000
+"""Maximum number of values in an object that is compared; a larger one is copied."""
+
+_COPIED_PACKAGES = ("builtins", "typing", "msgspec", "p2pkit")
+"""Their instances are in nearly every pickle, and are not worth a search."""
+
+_CACHE_ATTRIBUTES = ("__slotnames__", "__annotations__", "__annotations_cache__")
+"""Python adds these to a class when it is used."""
+
+_held_types: dict[str, frozenset[int]] = {}
+"""By module, the ids of the types of its variables; empty if it is no library."""
+
+
+def is_installed_file(file: str) -> bool:
+    """Return whether a file is part of Python, p2pkit or an installed package."""
+    return file.startswith(LIBRARY_DIRS) or "-packages" + os.sep in file
+
+
+def is_global(value: Any) -> bool:
+    """Return whether a value is found in its module under its own name."""
+    target: Any = sys.modules.get(value.__module__)
+    name = getattr(value, "__name__", "")  # a type alias has no qualified one
+    for part in getattr(value, "__qualname__", name).split("."):
+        target = getattr(target, part, None)
+    return target is value
+
+
+def may_be_sentinel(kind: type) -> bool:
+    """Return whether a class is a library's, and compares its instances by identity."""
+    compares_by_identity = kind.__eq__ is object.__eq__  # type: ignore[comparison-overlap]
+    return compares_by_identity and not issubclass(kind, type) and _may_be_held(kind)
+
+
+def is_sentinel(value: Any) -> bool:
+    """Return whether a value has an identity, and at most scalar attributes.
+
+    Other arguments and results of calls are copied, as their receiver may change them.
+    """
+    if not may_be_sentinel(type(value)):
+        return False
+    state: Any = object.__getstate__(value)
+    groups = state if isinstance(state, tuple) else [state]  # a dict, and the slots
+    parts = (part for group in groups if group for part in group.values())
+    return SCALARS.issuperset(map(type, parts))
+
+
+def reduce_by_name(value: Any, dumps: Callable[[Any], bytes]) -> tuple[Any, ...] | None:
+    """Return how to pickle an object that a library holds, or None for any other.
+
+    `dumps` pickles the copy.
+    """
+    if isinstance(value, type | FunctionType):
+        if is_global(value) or not _is_library(value.__module__):
+            return None
+    elif not _may_be_held(type(value)):
+        return None
+    kind: Any = type(value)
+    place = _places(kind, len(sys.modules)).get(id(value))
+    if place is None:
+        return None
+    module, name = place
+    is_still_there = _variables(module).get(name) is value
+    if not is_still_there or not (digest := _digest(value)):
+        return None
+    return _own_or_copy, (module, name, digest, dumps(value))
+
+
+def find_collection(name: str, value: Any) -> tuple[str, str] | None:
+    """Return the library that has a collection under this name, and its digest."""
+    if type(value) not in (dict, list, set):
+        return None
+    for module in list(sys.modules):
+        if _variables(module).get(name) is value and _is_library(module):
+            digest = _digest(value)
+            return (module, digest) if digest else None
+    return None
+
+
+def _may_be_held(kind: type) -> bool:
+    if kind is object:
+        return True
+    if issubclass(kind, Enum | GenericAlias | UnionType):  # these pickle well
+        return False
+    home = str(kind.__module__)
+    return home.partition(".")[0] not in _COPIED_PACKAGES and _is_library(home)
+
+
+def _variables(name: str) -> dict[str, Any]:
+    """Return the variables of a module, without loading one that is lazy."""
+    module = sys.modules.get(name)
+    if not issubclass(type(module), ModuleType):
+        return {}
+    variables: dict[str, Any] = object.__getattribute__(module, "__dict__")
+    return variables
+
+
+def _is_library(name: str) -> bool:
+    variables = _variables(name)
+    file = variables.get("__file__")
+    if name == "__main__" or variables.get("__name__") != name:
+        return False
+    return isinstance(file, str) and is_installed_file(file)
+
+
+@lru_cache(maxsize=256)
+def _places(kind: type, _module_count: int) -> dict[int, tuple[str, str]]:
+    """Return the module and variable of each object of a type in a library, by its id.
+
+    A module enters ``sys.modules`` after those that it imports, so the first one that
+    has an object is the one that made it.
+    """
+    places: dict[int, tuple[str, str]] = {}
+    for module in list(sys.modules):
+        if module not in _held_types:
+            is_searched = _is_library(module) and not module.startswith("p2pkit.")
+            values = list(_variables(module).values()) if is_searched else []
+            _held_types[module] = frozenset(map(id, map(type, values)))
+        if id(kind) in _held_types[module]:
+            for name, value in list(_variables(module).items()):
+                if type(value) is kind:
+                    places.setdefault(id(value), (module, name))
+    return places
+
+
+# Comparing an object with that of another process.
+
+
+def _digest(value: Any) -> str:
+    """Return a digest of an object's content, or "" if it cannot be compared."""
+    digest = hashlib.sha256()
+    # An object's own `__reduce__` may raise anything.
+    with suppress(Exception):
+        for count, word in enumerate(_describe(value, ())):
+            if count > MAX_PARTS:
+                return ""
+            digest.update(f"{word!a} ".encode())
+        return digest.hexdigest()
+    return ""
+
+
+def _describe(value: Any, outer: tuple[int, ...]) -> Iterator[Any]:
+    """Yield words that are the same in every process for the same content.
+
+    Raises `pickle.PicklingError` if the user's code is in it, which no library made.
+    """
+    kind = type(value)
+    if kind in SCALARS:
+        yield value
+    elif id(value) in outer:
+        yield outer.index(id(value))
+    elif isinstance(value, ModuleType):
+        yield value.__name__
+    elif isinstance(value, type | FunctionType) and _is_importable(value):
+        yield value.__module__, value.__qualname__
+    else:
+        parts = _parts(value)
+        yield kind.__name__, len(parts)
+        for part in parts:
+            yield from _describe(part, (*outer, id(value)))
+
+
+def _is_importable(definition: type | FunctionType) -> bool:
+    home = definition.__module__
+    has_file = "__file__" in _variables(home)
+    if home == "__main__" or (has_file and not _is_library(home)):
+        reason = f"{definition.__qualname__} is not a library's"
+        raise pickle.PicklingError(reason)
+    return home == "builtins" or is_global(definition)
+
+
+def _parts(value: Any) -> list[Any]:
+    """Return the values that a copy of an object is made from."""
+    kind = type(value)
+    if kind in (list, tuple):
+        return list(value)
+    if kind in (set, frozenset):
+        return sorted(value, key=repr)
+    if kind is dict:
+        return [part for item in value.items() for part in item]
+    if isinstance(value, type):
+        attributes = {
+            name: part
+            for name, part in vars(value).items()
+            if name not in _CACHE_ATTRIBUTES
+        }
+        return [value.__qualname__, value.__bases__, attributes]
+    if isinstance(value, FunctionType):
+        code = value.__code__
+        cells = [cell.cell_contents for cell in value.__closure__ or ()]
+        used = [value.__globals__.get(name) for name in code.co_names]
+        defaults = value.__defaults__, value.__kwdefaults__
+        return [code.co_name, code.co_firstlineno, defaults, vars(value), cells, used]
+    if isinstance(value, classmethod | staticmethod):
+        return [value.__func__]
+    if isinstance(value, property):
+        return [value.fget, value.fset]
+    reducer = copyreg.dispatch_table.get(kind)
+    try:
+        reduced = reducer(value) if reducer else value.__reduce_ex__(4)
+    except TypeError:  # a descriptor or a lock
+        return [getattr(value, "__dict__", None)]
+    if isinstance(reduced, str):
+        return [reduced]
+    return [list(part) if isinstance(part, Iterator) else part for part in reduced]
+
+
+# The receiving side.
+
+
+def _own_or_copy(module: str, name: str, digest: str, copy: bytes) -> Any:
+    with suppress(ImportError, AttributeError):  # another machine may lack the library
+        own = getattr(importlib.import_module(module), name)
+        if _digest(own) == digest:
+            return own
+    return pickle.loads(copy)
+
+
+def share_collection(
+    function: FunctionType, name: str, module: str, digest: str
+) -> None:
+    """Bind a function's global to the library's collection, if that is the same.
+
+    A library that is not loaded stays so: only its data is used.
+    """
+    variables = _variables(module)
+    if name in variables and _digest(variables[name]) == digest:
+        function.__globals__[name] = variables[name]
