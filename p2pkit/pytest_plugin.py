@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import json
 import re
+import sys
 from collections.abc import Callable, Generator, Iterator
 from contextlib import ExitStack
 from functools import partial
@@ -165,6 +166,34 @@ def pytest_runtest_makereport(
     if report.when == "call" and report.passed and (feedback := _lab_feedback(item)):
         report.outcome = "failed"
         report.longrepr = feedback
+    if counts := _own_seed_counts(item):
+        report.p2pkit_seed_counts = counts  # pytest-xdist passes attributes on
+
+
+def _own_seed_counts(item: pytest.Item) -> list[int]:
+    """Return the numbers of seeds that a test's trials chose in spite of --seeds."""
+    trials = sys.modules.get("p2pkit.harness.trials.trial")
+    wanted = item.config.getoption("--p2pkit-seeds")
+    if trials is None or wanted is None:
+        return []
+    counts = sorted(set(trials.checked_seed_counts) - {wanted})
+    trials.checked_seed_counts.clear()
+    is_seeded = "cluster_seed" in getattr(item, "fixturenames", ())
+    return [] if is_seeded and item.get_closest_marker("seeds") else counts
+
+
+def pytest_terminal_summary(terminalreporter: Any, config: pytest.Config) -> None:
+    """Name the tests whose trials ignored ``--seeds``, also if they passed."""
+    for reports in list(terminalreporter.stats.values()):
+        for report in reports:
+            for count in getattr(report, "p2pkit_seed_counts", ()):
+                wanted = config.getoption("--p2pkit-seeds")
+                terminalreporter.write_line(
+                    f"{report.nodeid}: trial.check(seeds={count}) overrides --seeds "
+                    f"{wanted}, which applies to tests marked seeds. Write "
+                    f"trial.check(seeds={wanted}), or run p2pkit test FILE --seeds "
+                    f"{wanted}."
+                )
 
 
 def pytest_itemcollected(item: Any) -> None:

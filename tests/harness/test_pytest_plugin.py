@@ -159,3 +159,28 @@ def test_hooks_use_only_the_options_of_pluggy_1_0():
 
     assert hooks
     assert not any(one.pytest_impl.get("wrapper") for one in hooks)
+
+
+def test_a_trial_that_overrides_the_seeds_option_is_named(pytester):
+    pytester.makepyfile(
+        test_counts=USER_TEST_SOURCE.partition("trial = ")[0]
+        + """
+trial = Trial(Teller, {"tell": lambda rng: 1}, [], nodes=2, lasts_s=0.5)
+
+def test_own():
+    trial.check(seeds=3)
+
+def test_same():
+    trial.check(seeds=2)
+
+@pytest.mark.seeds(1)
+def test_marked(cluster_seed):
+    trial.check([cluster_seed])
+"""
+    )
+
+    result = pytester.runpytest_inprocess("--seeds=2", "-Werror")
+
+    result.assert_outcomes(passed=4)
+    [line] = [line for line in result.outlines if " overrides " in line]
+    assert "test_own: trial.check(seeds=3) overrides --seeds 2" in line

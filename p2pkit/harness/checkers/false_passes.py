@@ -4,8 +4,10 @@ import dis
 import inspect
 import re
 import sys
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
+from contextlib import suppress
 from functools import lru_cache
+from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 from weakref import WeakKeyDictionary
@@ -28,8 +30,8 @@ IGNORED_PACKAGES = frozenset({"p2pkit", *sys.stdlib_module_names}) - {
 }
 """Packages whose classes are not the user's."""
 
-_SHARED = WeakKeyDictionary[type, str]()
-"""An attribute that a run changed, by protocol; a replay would leave it as it is."""
+_SHARED = WeakKeyDictionary[type, set[str]]()
+"""The attributes that runs changed, by protocol; a replay would not change them."""
 
 
 def class_state(protocol: type) -> dict[str, str]:
@@ -67,23 +69,59 @@ def _user_classes(protocol: type[Any]) -> list[type[Any]]:
                 used += map(vars(module).get, names)
             for helper in filter(inspect.isclass, used):
                 # An installed library may keep caches in its classes.
-                file = getattr(sys.modules.get(helper.__module__), "__file__", None)
-                is_library = (file or "").startswith(LIBRARY_DIRS)
-                if helper.__module__ == cls.__module__ or not is_library:
+                if not _is_dependency(helper.__module__, cls.__module__):
                     todo += helper.__mro__
     return classes
 
 
-def shared_state(protocol: type[Any], before: dict[str, str]) -> Iterator[Verdict]:
-    """Yield an inconclusive verdict if a class attribute differs from `before`."""
+def _is_dependency(module: str, importer: str) -> bool:
+    """Return whether a module belongs to a library that another module uses."""
+    file = getattr(sys.modules.get(module), "__file__", None)
+    if module == importer or not file:
+        return False
+    if file.startswith(LIBRARY_DIRS):
+        return True
+    is_same_package = module.partition(".")[0] == importer.partition(".")[0]
+    return not is_same_package and _has_install_record(module, Path(file))
+
+
+@lru_cache(maxsize=256)
+def _has_install_record(module: str, file: Path) -> bool:
+    """Return whether an installer has put a module there, as ``pip --target`` does.
+
+    An editable install lists no modules, and may be the user's own project.
+    """
+    depth = module.count(".") + (file.stem == "__init__")
+    if depth >= len(file.parents):
+        return False
+    root = file.parents[depth]
+    entry = f"\n{file.relative_to(root).as_posix()},".encode()
+    with suppress(OSError):  # an unreadable record proves nothing
+        records = root.glob("*.dist-info/RECORD")
+        return any(entry in b"\n" + record.read_bytes() for record in records)
+    return False
+
+
+def shared_state(
+    protocol: type[Any], before: dict[str, str], accepted: Collection[str]
+) -> Iterator[Verdict]:
+    """Yield an inconclusive verdict if a class attribute differs from `before`.
+
+    `accepted` names attributes that may change, as ``Class.attribute``.
+    """
     for name, value in class_state(protocol).items():
         if before.get(name) != value:
-            _SHARED.setdefault(protocol, name.replace(":", "."))
-    if protocol in _SHARED:
+            attribute = name.partition(".")[0].replace(":", ".")
+            _SHARED.setdefault(protocol, set()).add(attribute)
+    if changed := sorted(_SHARED.get(protocol, set()).difference(accepted)):
         detail = (
-            f"The class attribute {_SHARED[protocol]} changed. All nodes share it "
-            "without a message, and it survives crashes: set it on self in __init__."
+            f"The class attribute {changed[0]} changed. All nodes share it without a "
+            "message, and it survives crashes: set it on self in __init__. If it is "
+            "harmless, such as a library's cache, pass "
+            f"accept_shared={[*accepted, changed[0]]} to the Trial."
         )
+        if changed[1:]:
+            detail += f" These changed too: {', '.join(changed[1:])}."
         yield Verdict("each node has its own state", 0, 0, detail)
 
 

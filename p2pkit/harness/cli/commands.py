@@ -53,6 +53,14 @@ def try_seeds(
         list[str] | None,
         option("NAME=VALUE", "A bound of --explore, such as calls=3; may be repeated."),
     ] = None,
+    shrink: Annotated[
+        int | None,
+        typer.Option(
+            min=1,
+            metavar="SECONDS",
+            help="With --again: shrink the run further, and replace its report.",
+        ),
+    ] = None,
 ) -> None:
     """Test a protocol in deterministic simulation, with faults.
 
@@ -64,11 +72,16 @@ def try_seeds(
 
     if bound and (again or not explore):
         fail("--bound applies only to a new search: add --explore, and omit --again")
+    if shrink and again is None:
+        fail("--shrink continues with the run of a report: add --again PAGE")
     try:
         if again is not None:
             if seeds or twice or stop is not None:
                 warn("--again ignores --seeds, --twice, --stop and --no-stop")
-            trials.replay_report(file, only, again)
+            if shrink:
+                trials.shrink_report(file, only, again, shrink)
+            else:
+                trials.replay_report(file, only, again)
         elif explore:
             if seeds or twice or stop is not None:
                 warn("--explore ignores --seeds, --twice, --stop and --no-stop")

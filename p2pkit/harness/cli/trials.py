@@ -14,6 +14,7 @@ from p2pkit.harness import Nemesis, Trial
 from p2pkit.harness.conformance.suites import conform
 from p2pkit.harness.exhaustive import results as explorations
 from p2pkit.harness.reports import _replay, evidence
+from p2pkit.harness.trials.results import Played
 from p2pkit.protocols.registry import PROTOCOLS, canonical_name, describe, load
 
 # Default limits, in seeds and seconds, for testing with a `Nemesis`.
@@ -51,18 +52,41 @@ def run_trials(
         failed |= result.outcome != "holds"
         has_example = result.failed or result.unknown
         if has_example and not (played := trial.example(result)).holds:
-            page = Path(f"{file.stem}-{name}.html")
-            again = evidence.replay_command(file, name, page)
-            if played.wrong:
-                say(f"{played!r}\n")
-            try:
-                evidence.save(trial, played, page, again)
-                say(f"Open {page}. To replay this run: {again}")
-            except OSError as error:  # the other trials still run
-                warn(f"cannot write the report {page}: {error.strerror}")
+            _report(file, name, trial, played, Path(f"{file.stem}-{name}.html"))
         if result.is_interrupted:
             raise KeyboardInterrupt
     _exit_if_failed(failed)
+
+
+def _report(file: Path, name: str, trial: Trial, played: Played, page: Path) -> None:
+    """Print a run that does not pass, and write its report."""
+    again = evidence.replay_command(file, name, page)
+    if played.wrong:
+        say(f"{played!r}\n")
+    try:
+        evidence.save(trial, played, page, again)
+    except OSError as error:  # the other trials still run
+        warn(f"cannot write the report {page}: {error.strerror}")
+        return
+    say(f"Open {page}. To replay this run: {again}")
+    if played.is_partly_shrunk:
+        say(evidence.shrink_advice(again))
+
+
+def shrink_report(file: Path, only: _Selection, page: Path, within_s: float) -> None:
+    """Shrink the run of a report further, and replace the report."""
+    if explorations.read(page):
+        fail(f"{page} is the report of a search, which is not shrunk: omit --shrink")
+    case = evidence.read(page)
+    (name, trial), *others = _trials_of(file, only).items()
+    if others:
+        fail(f"{file} defines several trials: name the one of {page} with --only")
+    played = trial.play(case)
+    if not played.wrong:
+        fail(f"the run of {page} does not fail now: run the test without --again")
+    say(f"Shrinking the run of {page} for up to {within_s:g} s.")
+    _report(file, name, trial, trial.shrink(played, within_s), page)
+    raise SystemExit(FAILED)
 
 
 def explore_trials(file: Path, only: _Selection, bounds: list[str]) -> None:

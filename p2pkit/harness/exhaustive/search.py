@@ -300,10 +300,11 @@ class _Search:
 
     def _doubts(self) -> Iterator[str]:
         """Yield the reasons why no bounds can show the absence of a violation."""
-        protocol = self._setup.trial.protocol
-        yield from (
-            x.detail for x in false_passes.shared_state(protocol, self._class_state)
+        trial = self._setup.trial
+        shared = false_passes.shared_state(
+            trial.protocol, self._class_state, trial.accept_shared
         )
+        yield from (verdict.detail for verdict in shared)
         if sys.flags.optimize:
             yield "Python skips every assert: unset PYTHONOPTIMIZE, and do not pass -O."
         if self._global_state() != self._globals:

@@ -35,7 +35,7 @@ from p2pkit.harness.support.asyncio_programs import (
     replay_advice,
 )
 from p2pkit.harness.support.worker_processes import map_parallel
-from p2pkit.harness.trials.trial import Case, Played, Trial
+from p2pkit.harness.trials.trial import LONGER_SHRINK_S, Case, Played, Trial
 from p2pkit.observe import Snapshot
 from p2pkit.observe.verdict import Verdict
 from p2pkit.view.render.lamport import SpaceTime
@@ -78,6 +78,8 @@ def save(trial: Trial, played: Played, path: Path, command: str) -> None:
         title = f"The lines of {trial.protocol.__name__} that ran"
         more.append(section(title, _executed_source(trial, played.case)))
     more.append(section("To replay this run", command + replay_advice(trial.protocol)))
+    if played.is_partly_shrunk:
+        more.append(section("This run is only partly shrunk", shrink_advice(command)))
     more.append(f"{BEGIN}{escape(played.case.text())}{END}")
     more.append(origin_html(played))
     html = render_page(Timeline(played, trial.protocol.codec), more)
@@ -133,6 +135,13 @@ def replay_command(file: Path, name: str, page: Path) -> str:
     """Return the command that replays a report with the trial `name` of `file`."""
     words = "p2pkit", "test", file, "--only", name, "--again", page
     return shlex.join(map(str, words))
+
+
+def shrink_advice(command: str) -> str:
+    """Say how to continue shrinking the run that a command replays."""
+    if command.startswith("p2pkit test "):
+        return f"To continue shrinking: {command} --shrink {LONGER_SHRINK_S}"
+    return f"To continue shrinking: trial.shrink(played, within_s={LONGER_SHRINK_S})"
 
 
 def read(path: Path) -> Case:

@@ -40,6 +40,8 @@ def extend(
             again = evidence.replay_command(item.path, called, page)
         evidence.save(error.trial, error.played, page, again)
         item.user_properties.append(("evidence", str(page)))
+        if error.played.is_partly_shrunk:
+            again += f"\n{evidence.shrink_advice(again)}"
         report.sections.append(("evidence", f"Open {page}\n{again}"))
     except OSError as problem:  # pytest would end the session with an internal error
         reason = f"cannot write the report ({problem}): pass --evidence FOLDER"

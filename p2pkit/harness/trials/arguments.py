@@ -76,6 +76,16 @@ def properties(name: str, given: Any) -> tuple[Claim, ...]:
     return claims
 
 
+def class_attributes(given: Any) -> tuple[str, ...]:
+    """Return one name such as ``Class.attribute``, or several, as a tuple."""
+    is_many = isinstance(given, Iterable) and not isinstance(given, str)
+    names = tuple(given) if is_many else (given,)
+    wanted = 'accept_shared must list names such as "Validator._cache"'
+    for name in names:
+        require(isinstance(name, str) and name.count(".") == 1, wanted, name)
+    return names
+
+
 def validate_steps(plan: Any, ends_s: float, but: type) -> tuple[Step, ...]:
     """Validate the type and time of each step; the cluster checks the rest.
 

@@ -46,6 +46,7 @@ class Definition(NamedTuple):
     recovers: bool | Stated
     max_events_hz: int
     max_handler_s: float
+    accept_shared: tuple[str, ...]
     unset: Set[str]  # the arguments that a `Nemesis` may choose
     is_repeatable: bool
     open_loop: OpenLoopWorkload

@@ -145,6 +145,8 @@ class Played(NamedTuple):
         The nodes that were killed, the longest outage, and the caveats of a pass.
     timers : tuple of Firing
         Each timer that fired, if the run was watched in virtual time.
+    is_partly_shrunk : bool
+        Whether `Trial.shrink` returned this run because it had reached a limit.
     """
 
     case: Case
@@ -162,6 +164,7 @@ class Played(NamedTuple):
     crash: Failure | None = None
     exposure: Exposure = Exposure()
     timers: tuple[Firing, ...] = ()
+    is_partly_shrunk: bool = False
 
     @property
     def wrong(self) -> list[Verdict]:

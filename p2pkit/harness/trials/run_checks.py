@@ -170,10 +170,13 @@ def dead_tasks(record: RunRecord) -> Iterator[Verdict]:
 def own_state(record: RunRecord) -> Iterator[Verdict]:
     """A node changed a class attribute, which all nodes share.
 
-    Set the attribute on ``self`` instead. Module-level variables are shared too, but a
-    change to them is not detected.
+    Set the attribute on ``self`` instead. If it is harmless, such as a library's cache,
+    pass ``accept_shared=["Class.attribute"]``. Module-level variables are shared too,
+    but a change to them is not detected.
     """
-    yield from false_passes.shared_state(record.protocol, record.class_state)
+    yield from false_passes.shared_state(
+        record.protocol, record.class_state, record.accept_shared
+    )
 
 
 RUN_CHECKS: tuple[Callable[[RunRecord], Iterator[Verdict]], ...] = (

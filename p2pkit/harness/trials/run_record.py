@@ -57,6 +57,7 @@ class RunRecord:
     has_failed_rejoin: bool
     state_reads: StateReads
     class_state: dict[str, str]  # of the protocol's classes, before the run
+    accept_shared: Sequence[str]  # the class attributes that may change
     is_recovery_checked: bool  # whether the trial asks for that
     is_recovery_stated: bool  # whether it names the nodes that must serve
     is_patience_unused: bool

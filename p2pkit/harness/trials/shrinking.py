@@ -61,36 +61,68 @@ class Reruns(NamedTuple):
 
 
 class Shrinker:
-    """Minimizes a failing run; `played` is the smallest so far."""
+    """Minimizes a failing run; `played` is the smallest so far.
+
+    `limit` names the limit that has kept it from trying to remove more, if one has.
+    """
 
     def __init__(
         self, trial: Definition, reruns: Reruns, played: Played, within_s: float = inf
     ) -> None:
         self.trial = trial
         self.played = played
+        self.limit = ""
+        self._original = played
+        self._within_s = within_s
         self._reruns = reruns
         self.failure_keys = self._failure_keys(played)
         is_virtual = trial.settings.get("carrier", "virtual") == "virtual"
         self._clock = process_time if is_virtual else monotonic  # real runs mostly wait
         self._budget = inf
+        self._is_out_of_time = False
         self._until_s = self._clock() + within_s
         self._play: Callable[[Case], Played] = reruns.play
 
     def _may_go_on(self, _: object = None) -> bool:
-        return self._budget > 0 and self._clock() < self._until_s
+        if self._clock() >= self._until_s:
+            self._is_out_of_time = True
+        return self._budget > 0 and not self._is_out_of_time
 
     def minimize(self) -> Case:
         """Run every shrinking pass, and return the smallest failing case."""
+        if self._within_s <= 0:
+            return self.played.case
+        self._cut_after_violation()
+        self._run_passes()
+        self._cut_after_violation()  # it may have moved, or be that of another run
+        if self._is_out_of_time:
+            self.limit = f"its time limit of {self._within_s:g} s"
+        return self.played.case
+
+    def _cut_after_violation(self) -> None:
+        """Remove the steps after the violation; this one run ignores the limits."""
+        played = self.played
+        if played.broke_s is None:
+            return
+        steps = played.case.steps
+        before = tuple(x for x in steps if played.began_s + x.at_s <= played.broke_s)
+        if len(before) < len(steps):
+            case = replace(played.case, steps=before)
+            self.played = self._failing_run(self._reruns.play, case) or played
+
+    def _run_passes(self) -> None:
         is_aimed = isinstance(self.trial.chaos, Nemesis) and self.played.case.ends_s
         if is_aimed and not self.played.is_storm:
             first = self.played
             self._play = self._reruns.replay
-            if self._failing_run(self._reruns.play, case := self._minimize_aimed()):
-                return case
+            self._minimize_aimed()
+            if self._failing_run(self._reruns.play, self.played.case):
+                return
             # The shrunk case merely settles slowly: restart, letting each run settle.
             self.played = first
             self._play = self._reruns.play
-            return self._minimize_aimed()
+            self._minimize_aimed()
+            return
         # Remove steps, first with few network seeds and then with many.
         self._fewer_steps(self.network_seeds()[: NETWORK_SEED_LIMITS[0] + 1])
         self._fewer_steps(self.network_seeds())
@@ -98,31 +130,39 @@ class Shrinker:
         if not self.played.is_storm:  # such runs are slow and have very many messages
             self.permute_nodes()
             self.shrink_delays()
-        return self.played.case
 
-    def _minimize_aimed(self) -> Case:
+    def _minimize_aimed(self) -> None:
         """Shrink a run in which each fault depends on the exact timing before it."""
-        mix = self._reruns.mix(self.played.case.seed)
+        first = self.played
+        mix = self._reruns.mix(first.case.seed)
         self._budget = NEMESIS_BUDGET
-        candidates = [self.played, *self._simpler_mixes(mix)]
+        candidates = [first, *self._simpler_mixes(mix)]
         # Prefer runs with uniform latency: they need no list of individual delays.
         candidates.sort(key=lambda played: (played.case.usual_s is None, _size(played)))
         self._budget = 2 * NEMESIS_BUDGET
         shrunk = []
+        finished = []
         for self.played in candidates[:MAX_CANDIDATES]:
+            if self._may_go_on():
+                self._cut_after_violation()
             self._shrink_in_short_runs(mix.settles_s)
             self._fewer_steps([self.played.case.luck])  # for a failure that occurs late
             shrunk.append(self.played)
-        self.played = min(
-            shrunk, key=lambda played: (played.case.usual_s is None, _size(played))
-        )
+            if self._may_go_on():
+                finished.append(self.played)
+        if finished:
+            self.played = min(
+                shrunk, key=lambda played: (played.case.usual_s is None, _size(played))
+            )
+        else:  # more time must never give a longer run than it began with
+            self.played = min([*shrunk, first], key=_size)
+        self.limit = "" if finished else "its limit of simulated messages"
         self._budget = NEMESIS_BUDGET / 2
         if self.played.case.usual_s is None:
             before = self.played
             self._equalize_delays()
             if len(self.played.case.odd) > MAX_CUSTOM_DELAYS:
                 self.played = before
-        return self.played.case
 
     def _shrink_in_short_runs(self, settles_s: float) -> None:
         """Remove steps. Most candidates pass, so each gets a short run first."""
@@ -143,7 +183,7 @@ class Shrinker:
     def _simpler_mixes(self, mix: FaultMix) -> Iterator[Played]:
         """Yield runs that still fail as the fault mix is simplified step by step."""
         slow = [x.amount for x in mix.aims if FAULTS[x.do].sets_latency and x.amount]
-        fates = self.played.book.fates().values()
+        fates = self._original.book.fates().values()
         delays_s = [x for fate in fates for x in fate.deliveries]
         usual_s: float | None = round(slow[0] if slow else median(delays_s or [0]), 3)
         others = tuple(x for x in mix.aims if not FAULTS[x.do].sets_latency)

@@ -357,6 +357,7 @@ class Execution:
             has_failed_rejoin=cluster.run.has_failed_rejoin,
             state_reads=self._state_reads,
             class_state=class_state,
+            accept_shared=trial.accept_shared,
             is_recovery_checked=bool(trial.recovers),
             is_recovery_stated=not isinstance(trial.recovers, bool),
             is_patience_unused=trial.patience_s != 1.0 and not has_waiting_calls,

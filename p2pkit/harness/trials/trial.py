@@ -7,6 +7,7 @@ run can be replayed and shrunk. ``single_run.py`` makes one run; ``run_checks.py
 
 import gc
 from bisect import bisect
+from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import BrokenExecutor
 from copy import copy
@@ -81,6 +82,12 @@ CALM_EVERY = 4
 SHRINK_S = 30.0
 """Default processor time after which shrinking returns the smallest run so far."""
 
+LONGER_SHRINK_S = 300
+"""Processor time that the commands to continue shrinking suggest."""
+
+checked_seed_counts = deque[int](maxlen=100)
+"""How many seeds each recent `Trial.check` asked for; the pytest plugin takes them."""
+
 _say = partial(print, flush=True)
 
 
@@ -137,6 +144,9 @@ class Trial:
         True infers it from a run without faults, and False checks nothing.
     max_handler_s : float
         A run fails if one handler of a node takes this many seconds of real time.
+    accept_shared : sequence of str
+        Class attributes that nodes may change, such as a library's cache:
+        ``["Validator._cache"]``. A change to any other makes a run inconclusive.
     **settings
         Settings of the protocol, and options of `Cluster`. If a setting is named like
         an option, say which you mean: ``protocol_patience_s``, ``trial_patience_s``,
@@ -174,6 +184,7 @@ class Trial:
         max_events_hz: int | None = None,
         recovers: bool | recovery.Stated = True,
         max_handler_s: float = 10.0,
+        accept_shared: Sequence[str] = (),
         **settings: Any,
     ) -> None:
         arguments.require_workload(calls)
@@ -187,6 +198,7 @@ class Trial:
         arguments.require_recovers(recovers, calls, nodes)
         self.recovers = recovers
         self.max_handler_s = max_handler_s
+        self.accept_shared = arguments.class_attributes(accept_shared)
         if max_events_hz is None:
             max_events_hz = 50_000 + nodes * min(100 * nodes, 2_000)
         validation.require_counts(max_events_hz=max_events_hz)
@@ -257,6 +269,7 @@ class Trial:
             recovers=self.recovers,
             max_events_hz=self.max_events_hz,
             max_handler_s=self.max_handler_s,
+            accept_shared=self.accept_shared,
             unset=self.unset,
             is_repeatable=self.is_repeatable,
             open_loop=OpenLoopWorkload(
@@ -535,8 +548,9 @@ class Trial:
     def shrink(self, played: Played, within_s: float = SHRINK_S) -> Played:
         """Return a minimal run that fails in the same way as `played`.
 
-        Removes steps, then nodes, and then gives all but a few messages one delay.
-        After `within_s` seconds of processor time it returns the smallest run so far.
+        Removes the steps after the violation, then other steps, then nodes, and then
+        gives all but a few messages one delay. After `within_s` seconds of processor
+        time it says so, and returns the smallest run so far. Shrink that to continue.
         """
         wanted = "shrink takes a run that fails, such as trial.play(seeds.failed[0])"
         require(isinstance(played, Played), wanted, played)
@@ -548,7 +562,14 @@ class Trial:
         shrinker = Shrinker(self._definition(), reruns, played, within_s)
         small = self.play(shrinker.minimize(), watched=True)
         if small.wrong:
-            return small
+            if shrinker.limit:
+                _say(
+                    f"Shrinking stopped at {shrinker.limit}, so a shorter run may fail "
+                    f"too (steps: {len(small.case.steps):,} of "
+                    f"{len(played.case.steps):,}). To continue, pass the result to "
+                    f"trial.shrink(result, within_s={LONGER_SHRINK_S})."
+                )
+            return small._replace(is_partly_shrunk=bool(shrinker.limit))
         seed = played.case.seed  # steps lack a client's state, such as a stale token
         _say(f"The steps alone do not fail: repeat the run with trial.play({seed}).")
         return whole if (whole := self.play(seed, watched=True)).wrong else played
@@ -567,7 +588,9 @@ class Trial:
             If no seed fails, but one is inconclusive.
         """
         __tracebackhide__ = True  # pytest shows the test instead
-        results = self.seeds(self.usual_seeds if seeds is None else seeds, stops=True)
+        todo = validation.seed_list(self.usual_seeds if seeds is None else seeds)
+        checked_seed_counts.append(len(todo))
+        results = self.seeds(todo, stops=True)
         if results.failed:
             raise Broken(self, results, self.example(results))
         if results.is_interrupted:
@@ -639,6 +662,8 @@ class Trial:
         is_stuck = any(
             verdict.claim == judging.NOT_STUCK_CLAIM for verdict in played.wrong
         )
+        if is_stuck:
+            _say("This run is not shrunk: each try would wait for the stuck handler.")
         return self.shrink(played, 0.0 if is_stuck else SHRINK_S)
 
     def check_often(self, odds: float, seeds: int | None = None) -> Rate:
@@ -709,6 +734,11 @@ class Broken(AssertionError):
 
     def __init__(self, trial: Trial, found: Seeds, played: Played) -> None:
         again = f"trial.play(Case.read({played.case.text()!r}))"
+        if played.is_partly_shrunk:
+            again = (
+                f"played = {again}\nShrinking stopped early. To continue: "
+                f"trial.shrink(played, within_s={LONGER_SHRINK_S})"
+            )
         again += replay_advice(trial.protocol)
         super().__init__(f"{played!r}\n\n{found!r}\nTo replay this run: {again}")
         self.trial = trial

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import shlex
 
 import pytest
 from typer import Typer
@@ -41,6 +42,28 @@ def test_failing_trial_is_shown_shrunk_to_one_step(tmp_path, capsys, monkeypatch
     )
     assert told.count(" s: n0") == 1
     assert read(tmp_path / "teller-trial.html").steps[0].args[1] == "tell"
+
+
+@pytest.mark.slow
+def test_the_printed_command_continues_shrinking(tmp_path, capsys, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    file = write_trial_file(tmp_path, "assert word.number < 4")
+    page = tmp_path / "teller-trial.html"
+    app = Typer()
+    app.command()(try_seeds)
+    with monkeypatch.context() as patch:
+        patch.setattr("p2pkit.harness.trials.trial.SHRINK_S", 1e-9)
+        with pytest.raises(SystemExit):
+            run_trials(file, 1, None)
+    command = capsys.readouterr().out.partition("To continue shrinking: ")[2]
+    assert len(read(page).steps) > 1
+    assert "only partly shrunk" in page.read_text()
+
+    result = CliRunner().invoke(app, shlex.split(command)[2:])
+
+    assert result.exit_code == 1
+    assert "To continue" not in result.output
+    assert len(read(page).steps) == 1
 
 
 @pytest.mark.parametrize(

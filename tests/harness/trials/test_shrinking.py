@@ -1,9 +1,12 @@
 """Shrinking keeps what a failure needs, and stops at its time limit."""
 
+from itertools import count
+
 import pytest
 
 from p2pkit.core import P2PError
 from p2pkit.harness import Nemesis, Step, Trial
+from p2pkit.harness.trials.trial import Broken
 from tests.harness.registers import CALLS, Local, nothing_written, surveyed
 from tests.support.sizes import slow
 
@@ -96,3 +99,41 @@ def test_a_failure_that_needs_a_clients_state_survives_shrinking(capsys):
 
     assert "recovers" in trial.shrink(trial.play(1), 0.0).wrong[0].claim
     assert "trial.play(1)" in capsys.readouterr().out
+
+
+def few_writes(cluster):
+    return sum(call.verb == "write" for call in cluster.history) < 3
+
+
+@pytest.fixture
+def slow_runs(monkeypatch):
+    """Make each look at the clock take 20 s, so that shrinking runs out of time."""
+    clock = count(step=20.0)
+    monkeypatch.setattr("p2pkit.harness.trials.shrinking.process_time", clock.__next__)
+
+
+@pytest.mark.usefixtures("slow_runs")
+@pytest.mark.parametrize("chaos", [None, Nemesis(kill=False)])
+def test_a_run_that_is_partly_shrunk_ends_at_its_violation(chaos, capsys):
+    trial = surveyed(Trial(Local, CALLS, [], always=[few_writes], chaos=chaos))
+    played = trial.play(1)
+    broke_s = played.broke_s - played.began_s
+    assert played.case.steps[-1].at_s > broke_s
+
+    partly = trial.shrink(played, within_s=10)
+
+    assert partly.is_partly_shrunk
+    assert partly.case.steps == tuple(x for x in played.case.steps if x.at_s <= broke_s)
+    assert "stopped at its time limit of 10 s" in capsys.readouterr().out
+
+    shrunk = trial.shrink(partly, within_s=float("inf"))
+
+    assert not shrunk.is_partly_shrunk
+    assert len(shrunk.case.steps) == 3
+    assert not capsys.readouterr().out
+
+
+@pytest.mark.usefixtures("slow_runs")
+def test_a_failed_check_says_how_to_continue_shrinking():
+    with pytest.raises(Broken, match=r"To continue: trial.shrink\(played, within_s="):
+        Trial(Local, CALLS, [], always=[few_writes]).check(1)
