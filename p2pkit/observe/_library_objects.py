@@ -9,10 +9,12 @@ edited or replaced the object, and the receiver loads the copy.
 """
 
 import copyreg
+import dataclasses
 import hashlib
 import importlib
 import os
 import pickle
+import pkgutil
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import suppress
@@ -27,14 +29,14 @@ from p2pkit.core.error_reports import LIBRARY_DIRS
 MAX_PARTS = 5_000
 """Maximum number of values in an object that is compared; a larger one is copied."""
 
-_COPIED_PACKAGES = ("builtins", "typing", "msgspec", "p2pkit")
+_COPIED_PACKAGES = ("builtins", "dataclasses", "typing", "msgspec", "p2pkit")
 """Their instances are in nearly every pickle, and are not worth a search."""
 
 _CACHE_ATTRIBUTES = ("__slotnames__", "__annotations__", "__annotations_cache__")
 """Python adds these to a class when it is used."""
 
 _held_types: dict[str, frozenset[int]] = {}
-"""By module, the ids of the types of its variables; empty if it is no library."""
+"""By module, the ids of the types of its variables."""
 
 
 def is_installed_file(file: str) -> bool:
@@ -51,10 +53,11 @@ def is_global(value: Any) -> bool:
     return target is value
 
 
+@lru_cache(maxsize=256)
 def may_be_sentinel(kind: type) -> bool:
     """Return whether a class is a library's, and compares its instances by identity."""
     compares_by_identity = kind.__eq__ is object.__eq__  # type: ignore[comparison-overlap]
-    return compares_by_identity and not issubclass(kind, type) and _may_be_held(kind)
+    return compares_by_identity and not issubclass(kind, type) and may_be_held(kind)
 
 
 def is_sentinel(value: Any) -> bool:
@@ -62,7 +65,8 @@ def is_sentinel(value: Any) -> bool:
 
     Other arguments and results of calls are copied, as their receiver may change them.
     """
-    if not may_be_sentinel(type(value)):
+    kind: Any = type(value)
+    if not may_be_sentinel(kind):
         return False
     state: Any = object.__getstate__(value)
     groups = state if isinstance(state, tuple) else [state]  # a dict, and the slots
@@ -75,10 +79,12 @@ def reduce_by_name(value: Any, dumps: Callable[[Any], bytes]) -> tuple[Any, ...]
 
     `dumps` pickles the copy.
     """
-    if isinstance(value, type | FunctionType):
-        if is_global(value) or not _is_library(value.__module__):
+    if value is dataclasses.MISSING:  # in every dataclass, so it takes no search
+        return pkgutil.resolve_name, ("dataclasses:MISSING",)
+    if isinstance(value, (type, FunctionType)):
+        if not _is_library(value.__module__) or is_global(value):
             return None
-    elif not _may_be_held(type(value)):
+    elif not may_be_held(type(value)):
         return None
     kind: Any = type(value)
     place = _places(kind, len(sys.modules)).get(id(value))
@@ -95,20 +101,21 @@ def find_collection(name: str, value: Any) -> tuple[str, str] | None:
     """Return the library that has a collection under this name, and its digest."""
     if type(value) not in (dict, list, set):
         return None
-    for module in list(sys.modules):
-        if _variables(module).get(name) is value and _is_library(module):
+    for module, variables in _libraries(len(sys.modules)).items():
+        if variables.get(name) is value:
             digest = _digest(value)
             return (module, digest) if digest else None
     return None
 
 
-def _may_be_held(kind: type) -> bool:
-    if kind is object:
+def may_be_held(kind: type) -> bool:
+    """Return whether it is worth looking for a class's instances in libraries."""
+    if kind is object or kind is type(dataclasses.MISSING):
         return True
-    if issubclass(kind, Enum | GenericAlias | UnionType):  # these pickle well
-        return False
     home = str(kind.__module__)
-    return home.partition(".")[0] not in _COPIED_PACKAGES and _is_library(home)
+    if home.partition(".")[0] in _COPIED_PACKAGES or not _is_library(home):
+        return False
+    return not issubclass(kind, (Enum, GenericAlias, UnionType))  # these pickle well
 
 
 def _variables(name: str) -> dict[str, Any]:
@@ -121,28 +128,35 @@ def _variables(name: str) -> dict[str, Any]:
 
 
 def _is_library(name: str) -> bool:
+    if name == "__main__":
+        return False
     variables = _variables(name)
     file = variables.get("__file__")
-    if name == "__main__" or variables.get("__name__") != name:
-        return False
-    return isinstance(file, str) and is_installed_file(file)
+    is_alias = variables.get("__name__") != name
+    return isinstance(file, str) and not is_alias and is_installed_file(file)
+
+
+@lru_cache(maxsize=1)
+def _libraries(_module_count: int) -> dict[str, dict[str, Any]]:
+    """Return the variables of each installed module, other than p2pkit's."""
+    names = (name for name in list(sys.modules) if not name.startswith("p2pkit."))
+    return {name: _variables(name) for name in names if _is_library(name)}
 
 
 @lru_cache(maxsize=256)
-def _places(kind: type, _module_count: int) -> dict[int, tuple[str, str]]:
+def _places(kind: type, module_count: int) -> dict[int, tuple[str, str]]:
     """Return the module and variable of each object of a type in a library, by its id.
 
     A module enters ``sys.modules`` after those that it imports, so the first one that
     has an object is the one that made it.
     """
     places: dict[int, tuple[str, str]] = {}
-    for module in list(sys.modules):
+    for module, variables in _libraries(module_count).items():
         if module not in _held_types:
-            is_searched = _is_library(module) and not module.startswith("p2pkit.")
-            values = list(_variables(module).values()) if is_searched else []
+            values = list(variables.values())
             _held_types[module] = frozenset(map(id, map(type, values)))
         if id(kind) in _held_types[module]:
-            for name, value in list(_variables(module).items()):
+            for name, value in list(variables.items()):
                 if type(value) is kind:
                     places.setdefault(id(value), (module, name))
     return places

@@ -56,17 +56,15 @@ def struct_reducer(kind: type[Any]) -> Callable[[Any], Any] | None:
 
 
 class _Reducers(dict[type, Callable[[Any], Any]]):
-    """A pickler's dispatch table, which examines each struct class once."""
+    """A pickler's dispatch table, which examines each class once."""
 
-    def __missing__(self, kind: type) -> Callable[[Any], Any]:
-        if kind in copyreg.dispatch_table:
+    def __missing__(self, kind: Any) -> Callable[[Any], Any]:
+        if issubclass(kind, type) or kind in copyreg.dispatch_table:
             return copyreg.dispatch_table[kind]
-        if issubclass(kind, msgspec.Struct):
-            self[kind] = struct_reducer(kind) or methodcaller("__reduce_ex__", 5)
-        elif may_be_sentinel(kind):
+        if may_be_sentinel(kind):
             self[kind] = _reduce_sentinel
         else:
-            raise KeyError(kind)
+            self[kind] = struct_reducer(kind) or methodcaller("__reduce_ex__", 5)
         return self[kind]
 
 

@@ -145,6 +145,7 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
         self._policy = policy
         self._shared = shared
         self._is_setup = is_setup
+        self._ordinary_types: set[type] = set()  # their instances need no reducer
         self._copying: tuple[int, ...] = ()  # the libraries' objects that this is in
         self._globals: set[tuple[int, str]] = set()  # of functions, by namespace
         self.classes: set[type] = set()  # pickled by value
@@ -190,6 +191,8 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
 
     def reducer_override(self, value: Any) -> Any:
         """Return how to rebuild `value`, or NotImplemented for default pickling."""
+        if type(value) in self._ordinary_types:
+            return NotImplemented
         if isinstance(value, ModuleType):
             return self._reduce_module(value)
         if isinstance(value, CodeType):
@@ -202,20 +205,10 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
         if isinstance(value, typing.ForwardRef):  # it may hold all of a cell's globals
             return typing.ForwardRef, (value.__forward_arg__,)
         if not isinstance(value, (type, FunctionType, *_WRAPPER_TYPES)):
-            if name := global_generator(value):
-                return pkgutil.resolve_name, (name,)
-            for home, kind in _GENERATOR_TYPES.items():
-                if isinstance(value, getattr(sys.modules.get(home), kind, ())):
-                    self.has_copied_generator = True
-            if by_name := self._reduce_library_object(value):
-                return by_name
-            reducer = struct_reducer(type(value))
-            return reducer(value) if reducer else NotImplemented
+            return self._reduce_instance(value)
         is_reply = self._policy is None
         if is_reply and isinstance(value, type) and value in classes.received:
             return classes.reduce_received(value)
-        if by_name := self._reduce_library_object(value):
-            return by_name
         home = getattr(value, "__module__", None) or "__main__"
         by_value = self._by_value(home)
         if isinstance(value, (type, FunctionType)) and not is_dispatcher(value):
@@ -223,6 +216,21 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
         if by_value or not is_global(value):
             return _reduce_wrapper(value)
         return NotImplemented
+
+    def _reduce_instance(self, value: Any) -> Any:
+        kind = type(value)
+        if name := global_generator(value):
+            return pkgutil.resolve_name, (name,)
+        for home, generator in _GENERATOR_TYPES.items():
+            if isinstance(value, getattr(sys.modules.get(home), generator, ())):
+                self.has_copied_generator = True
+        reducer = struct_reducer(kind)
+        if _library_objects.may_be_held(kind):
+            if by_name := self._reduce_library_object(value):
+                return by_name
+        elif reducer is None:
+            self._ordinary_types.add(kind)
+        return reducer(value) if reducer else NotImplemented
 
     def _reduce_library_object(self, value: Any) -> classes.ReduceTuple | None:
         if self._copying:  # what a copy holds is copied, but keeps its class
@@ -233,7 +241,9 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
                 or isinstance(value, (type, FunctionType))
                 or _library_objects.is_sentinel(value)
             )
-        return _library_objects.reduce_by_name(value, self._copy) if is_wanted else None
+        if not is_wanted or type(value) in self.dispatch_table:
+            return None
+        return _library_objects.reduce_by_name(value, self._copy)
 
     def _copy(self, value: Any) -> bytes:
         """Pickle a library's object itself, for a receiver that has another."""
@@ -274,6 +284,8 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
                 reduced = super().reducer_override(value)
         if reduced is NotImplemented or len(reduced) < 6:
             return reduced  # by name, or a built-in type
+        if not forced and (by_name := self._reduce_library_object(value)):
+            return by_name
         if isinstance(value, type):
             self.classes.add(value)
             return classes.reduce_class(value, reduced)
