@@ -70,10 +70,7 @@ def try_seeds(
     _fix_hash_seed()
     from p2pkit.harness.cli import trials
 
-    if bound and (again or not explore):
-        fail("--bound applies only to a new search: add --explore, and omit --again")
-    if shrink and again is None:
-        fail("--shrink continues with the run of a report: add --again PAGE")
+    _reject_idle_options(again, explore, bound, shrink)
     try:
         if again is not None:
             if seeds or twice or stop is not None:
@@ -113,6 +110,16 @@ def conform(
     from p2pkit.harness.cli.trials import run_conform
 
     run_conform(protocol, address)
+
+
+def _reject_idle_options(
+    again: Path | None, explore: bool, bound: list[str] | None, shrink: int | None
+) -> None:
+    """Exit if an option lacks the other one that it needs."""
+    if bound and (again or not explore):
+        fail("--bound applies only to a new search: add --explore, and omit --again")
+    if shrink and again is None:
+        fail("--shrink continues with the run of a report: add --again PAGE")
 
 
 def _fix_hash_seed() -> None:
