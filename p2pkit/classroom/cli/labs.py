@@ -265,6 +265,8 @@ def verify(
     for proof in proofs_of(trials, jobs):
         result = proof.summary or f"{sum(proof.points.values()):g} points"
         say(f"{'FAIL' if proof.problems else 'ok  '} {proof.trial}: {result}")
+        for note in proof._notes:
+            say(f"      note: {note}")
         for problem in proof.problems:
             first_line = problem.partition("\n")[0]
             key = proof.trial.slug, proof.trial.what, first_line

@@ -24,7 +24,7 @@ from p2pkit.classroom.grading.slicing import imported
 from p2pkit.classroom.lab_files.release import Course, HiddenCase, mark_of, released
 from p2pkit.classroom.lab_files.verify import (
     may_read_parameters,
-    solution_fails,
+    solution_needs_parameters,
     valid_cases,
 )
 from p2pkit.classroom.labs._older_checks import (
@@ -126,8 +126,12 @@ class Grader:
             checks = [examiner.check(check) for check in wanted]
             notices = dict(sandbox.notices)
             doubt = self._doubt(examiner, checks)
+        total = round(sum(check.earned for check in checks), 2)
         if doubt:
-            why = f"{doubt}. Then grade again, or enter the final points"
+            why = (
+                f"{doubt}. Then grade again. Or enter the final points among the "
+                f"overrides: the checks as they are give {total:g}"
+            )
             return refused_result(submission, data, why, self.lab.points)
         notes = list(left.notes)
         if sandbox.trust:
@@ -139,7 +143,7 @@ class Grader:
             lab=submission.slug,
             content=notebooks.digest(data),
             points=sum(check.points for check in checks),
-            earned=round(sum(check.earned for check in checks), 2),
+            earned=total,
             checks=tuple(checks),
             cells=tuple(cell_notes),
             notes=tuple(notes),
@@ -271,11 +275,12 @@ class Examiner:
         return result
 
     def has_typed_parameters(self, result: CheckResult, source: Any) -> bool:
-        """Return whether code lost points as it has the student's parameters built in.
+        """Return whether an answer lost points as the student has typed her parameters.
 
-        The weakest case is repeated with hers, while `lab.parameters` stay the common
-        ones. Such code then earns more. If the solution in `source` passes even so, the
-        check hands the code its sizes, and building them in is a mistake.
+        Such an answer earns more in its weakest case with her parameters. A wrong
+        formula may too, but then it follows `lab.parameters`, and suits others as well.
+        If the solution in `source` does not need `lab.parameters`, the check hands the
+        code its sizes, and typing them in is a mistake.
         """
         check = self.lab[result.id]
         if check._is_personal or not may_be_older(check):
@@ -286,12 +291,29 @@ class Examiner:
         ticket = self.tickets.visible
         hidden_ticket = self.tickets.hidden if weakest.hidden else None
         common = self.lab.case(check.id, ticket, hidden_ticket, weakest.given)
-        own = self.lab.parameters(ticket)
-        case = replace(common, parameters=own, _own_parameters=None)
-        self.sandbox.hosts.retire_all()
-        repeated = self._examine(check, case, self.code.before.get(check.id), False)
-        earns_more = repeated.verdict.share > weakest.verdict.share
-        return earns_more and solution_fails(source, check, case)
+        within = self.code.before.get(check.id)
+
+        def share(of_case: str, of_notebook: str) -> float:
+            """Repeat the case, with tickets for its parameters and `lab.parameters`."""
+            case = replace(
+                common,
+                parameters=self.lab.parameters(of_case),
+                _parameters_ticket=of_notebook,
+                _own_parameters=None,
+            )
+            self.sandbox.hosts.retire_all()
+            return self._examine(check, case, within, False).verdict.share
+
+        own = share(ticket, ticket)
+        if own <= weakest.verdict.share:
+            return False
+        lowest, highest = self.lab._extremes
+        other = lowest if weakest.hidden else highest
+        is_typed = (
+            share(other, other) < own  # it suits no one else
+            or share(ticket, common._parameters_ticket) >= own  # it does not follow
+        )
+        return is_typed and solution_needs_parameters(source, self.lab, check)
 
     def _check(self, check: Check, within: Within) -> CheckResult:
         """Run all cases of a check, using only the cells in `within`.

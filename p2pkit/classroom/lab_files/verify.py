@@ -48,7 +48,12 @@ from p2pkit.classroom.lab_files.release import (
 )
 from p2pkit.classroom.lab_files.tables import text_of
 from p2pkit.classroom.labs._case_parameters import parameters_from
-from p2pkit.classroom.labs._older_checks import examine_case, examine_loaded
+from p2pkit.classroom.labs._older_checks import (
+    examine_case,
+    examine_loaded,
+    may_be_older,
+    note_about_parameters,
+)
 from p2pkit.classroom.labs.check import Case, Check, earned
 from p2pkit.classroom.labs.check_report import CheckReport
 from p2pkit.classroom.labs.lab import (
@@ -103,6 +108,7 @@ class TrialResult:
     # Error messages; empty if the trial passed
     problems: tuple[str, ...]
     summary: str = ""  # the result, if it is not a number of points
+    _notes: tuple[str, ...] = ()  # advice for the teacher that fails no trial
 
 
 def trials_of(
@@ -261,7 +267,20 @@ def _run_unguarded(trial: Trial) -> TrialResult:
         if doubt:
             findings[check.id].append(f"  {doubt}")
     problems += _compare_points(lab, points, should_lose, findings)
-    return TrialResult(trial, points, tuple(problems))
+    result = TrialResult(trial, points, tuple(problems))
+    if trial.what == SOLUTION and not trial.student and not problems:
+        return replace(result, _notes=tuple(_notes_on_parameters(source, lab)))
+    return result
+
+
+def _notes_on_parameters(source: Any, lab: Lab) -> Iterator[str]:
+    """Yield a note for each check into whose answer students may type parameters."""
+    if not may_read_parameters(source):
+        return
+    for check in lab:
+        is_common = may_be_older(check) and not check._is_personal
+        if is_common and solution_needs_parameters(source, lab, check):
+            yield note_about_parameters(check)
 
 
 def may_read_parameters(source: Any) -> bool:
@@ -270,8 +289,11 @@ def may_read_parameters(source: Any) -> bool:
     return any(uses(piece.source) for piece in export(source))
 
 
-def solution_fails(source: Any, check: Check, case: Case) -> bool:
-    """Return whether the solution loses points in a case."""
+def solution_needs_parameters(source: Any, lab: Lab, check: Check) -> bool:
+    """Return whether the solution fails a check if `lab.parameters` are another's."""
+    _, highest = lab._extremes
+    visible = lab.case(check.id, GENERIC_TICKET)
+    case = replace(visible, parameters=lab.parameters(highest), _own_parameters=None)
     with parameters_from(case._parameters_ticket):
         subject = LocalSubject(_run(source)[0])
     try:

@@ -22,7 +22,7 @@ from p2pkit.classroom.labs._case_parameters import parameters_from
 from p2pkit.classroom.labs.check import Case, Check
 from p2pkit.core import Protocol
 from p2pkit.harness import ProtocolSpec, Subject, Verdict, plain
-from p2pkit.harness.scenarios._returned import RETURNED_TYPES
+from p2pkit.harness.scenarios._returned import RETURNED_TYPES, SUBSET_TESTS
 from p2pkit.harness.scenarios.plain_values import LIST_TYPES, returned_as
 
 CURRENT_LABS = frozenset({
@@ -62,11 +62,21 @@ def may_be_older(check: Check) -> bool:
 
 def doubt_about_parameters(check: Check) -> str:
     """Return the doubt about code into which a student has typed her parameters."""
+    fact = "would give more points by the student's own"
+    return _about_parameters(check, fact)
+
+
+def note_about_parameters(check: Check) -> str:
+    """Return the advice on a check whose solution needs `lab.parameters`."""
+    return _about_parameters(check, "its solution reads lab.parameters")
+
+
+def _about_parameters(check: Check, fact: str) -> str:
     code = getattr(inspect.unwrap(check.judge), "__code__", None)
     return (
         f"{_place(check, [code.co_firstlineno] if code else [])} judges by the common "
-        "parameters, and would give more points by the student's own: if students may "
-        'type theirs into the answer, pass kind="question" to @check'
+        f"parameters, and {fact}: if students may type theirs into the answer, pass "
+        'kind="question" to @check'
     )
 
 
@@ -107,13 +117,15 @@ def _with_either_parameters(check: Check, case: Case, load: Load) -> _Attempt:
 
 def _with_either_types(check: Check, case: Case, load: Load) -> _Attempt:
     """Give lists to a check that raises an error over a returned tuple or set."""
+    earlier_tests = SUBSET_TESTS.count
     kept = _attempt(check, case, load, as_lists=False)
+    expects_sets = SUBSET_TESTS.count > earlier_tests
     if kept.verdict.share == 1 or not kept.lines or _tests_types(check):
         return kept
     lists = _attempt(check, case, load, as_lists=True)
     if kept.error is not None:
         return lists if lists.error is None else kept
-    if lists.verdict.share > kept.verdict.share:
+    if lists.verdict.share > kept.verdict.share and not expects_sets:
         kept.doubt = (
             f"{_place(check, kept.lines)} receives a tuple or a set, and would give "
             "more points for a list of the same items: convert the value with list() "

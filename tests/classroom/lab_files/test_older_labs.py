@@ -205,11 +205,57 @@ def test_a_grade_is_withheld_for_parameters_typed_into_code(tmp_path):
     assert lab.points(returning("-1")) == 0
 
 
+def test_a_grade_is_withheld_for_a_formula_with_a_typed_part(tmp_path):
+    body = 'yield ask("right", subject.value("task") == 2 * case["node"])'
+    body += '\nyield ask("a number", isinstance(subject.value("task"), int))'
+    lab = OwnLab(tmp_path, body, "task = 2 * lab.parameters.node")
+
+    refused = lab.grade(f"task = lab.parameters.node + {lab.node}").refused
+
+    assert 'kind="question"' in refused
+    assert refused.endswith("give 50")
+
+
+def test_a_grade_is_withheld_for_a_typed_variable_beside_code(tmp_path):
+    body = CALL + 'yield ask("right", found == subject.value("mine") == case["node"])'
+    code = returning("lab.parameters.node")
+    lab = OwnLab(tmp_path, body, f"mine = lab.parameters.node\n{code}", hidden=True)
+
+    assert 'kind="question"' in lab.grade(f"mine = {lab.node}\n{code}").refused
+
+
+def test_a_wrong_formula_that_suits_others_too_is_graded(tmp_path):
+    body = CALL + 'yield ask("right", found == (case["node"] + 20) % 1000)'
+    solution = returning("(lab.parameters.node + 20) % 1000")
+    lab = OwnLab(tmp_path, body, solution, hidden=True)
+
+    assert lab.points(returning("lab.parameters.node + 20")) == 0
+
+
+def test_verify_notes_a_check_whose_solution_reads_the_parameters(tmp_path):
+    lab = OwnLab(tmp_path, NEXT_NODES, FORMULA)
+
+    output = run(tmp_path, "labs", "verify", lab.slug, "--no-mutants")
+
+    assert output.count("note: check 1.1 (checks.py, line 4)") == 1
+    assert 'kind="question"' in output
+    assert "trials passed" in output
+
+
+@pytest.mark.parametrize("test", ["part <= whole", "whole >= part"])
+def test_a_subset_test_grades_a_wrong_answer(tmp_path, test):
+    body = f'part, whole = subject.call("task")\nyield ask("subset", {test})'
+    lab = OwnLab(tmp_path, body, returning("[{2}, {2, 3}]"))
+
+    assert lab.points(returning("[{1}, {2, 3}]")) == 0
+
+
 def test_code_that_is_handed_its_sizes_must_not_have_them_built_in(tmp_path):
     body = 'yield ask("right", subject.call("task", case["node"]) == case["node"])'
     lab = OwnLab(tmp_path, body, f"{returning('args[0]')}\ntask(lab.parameters.node)")
 
     assert lab.points(returning(str(lab.node))) == 0
+    assert run_trial(Trial(lab.course.root, lab.slug, "solution"))._notes == ()
 
 
 def test_a_withheld_grade_does_not_stop_the_class(tmp_path):
