@@ -275,8 +275,9 @@ class _SingleNode:
 
     async def call(self, verb: str, timeout_s: float, arguments: Arguments) -> Any:
         """Call a public method, and return its result."""
-        call = verb, arguments.values, {}, arguments.mismatches
-        operation = self._population.do("call", NAME, *call)
+        args = arguments.values
+        mismatches = arguments.mismatches
+        operation = self._population.do("call", NAME, verb, args, {}, mismatches)
         return await self.network.run(operation, timeout_s)
 
 
