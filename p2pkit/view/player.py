@@ -10,8 +10,10 @@ from p2pkit.core import ClusterError, Tally
 from p2pkit.core.errors import Closing
 from p2pkit.observe.capture.packets import Packets
 from p2pkit.observe.capture.replay import frames
-from p2pkit.observe.frames import Frame, NodeFrame
+from p2pkit.observe.frames import Frame, NodeFrame, Scene
+from p2pkit.view.frontends.detection import resolve_where
 from p2pkit.view.live import LiveView, watch
+from p2pkit.view.model.layout import overlay_of
 
 STEP_S = 0.05
 """Wall-clock seconds between two frames."""
@@ -21,6 +23,7 @@ def replay(packets: Packets, speed: float = 1.0, **options: Any) -> LiveView:
     """Replay a capture's messages in a live view, from the beginning.
 
     Click an edge to read its packets; drag the time axis to move back and forth.
+    A still picture shows the whole capture.
 
     Parameters
     ----------
@@ -31,21 +34,36 @@ def replay(packets: Packets, speed: float = 1.0, **options: Any) -> LiveView:
     **options
         As for `watch`: `where`, `layout`, ...
     """
-    return watch(Replay(packets, speed), **options)
+    options["where"] = resolve_where(options.get("where", "auto"))
+    played = Replay(packets, speed, is_paced=options["where"] != "still")
+    return watch(played, **options)
 
 
 class Replay:
-    """An adapter that lets `watch` show the capture `captured` like a cluster."""
+    """An adapter that lets `watch` show the capture `captured` like a cluster.
 
-    def __init__(self, packets: Packets, speed: float = 1.0) -> None:
+    Unless it `is_paced`, its feeds deliver the whole capture at once.
+    """
+
+    def __init__(
+        self, packets: Packets, speed: float = 1.0, *, is_paced: bool = True
+    ) -> None:
         self.captured = packets
         self._frames = list(frames(packets.said, STEP_S * speed))
+        self._batch_size = 1 if is_paced else len(self._frames)
         self._nodes = self._frames[0].nodes
         self.at_s = self._frames[0].at_s
 
     def frames(self, marks_hz: float = 0.0) -> ReplayFeed:
         """Return a feed that delivers the frames at playback speed."""
-        return ReplayFeed(self, self._frames)
+        return ReplayFeed(self, self._frames, self._batch_size)
+
+    def graph(self) -> Any:
+        """Return the nodes, and the links that the whole capture has used."""
+        scene = Scene()
+        for frame in self._frames:
+            scene.apply(frame)
+        return overlay_of(scene)
 
     def now(self) -> float:
         """Return the playback position, in seconds of the run."""
@@ -70,14 +88,15 @@ class Replay:
 class ReplayFeed(Closing):
     """A feed of a replay's frames, with the interface of a cluster's feed."""
 
-    def __init__(self, player: Replay, film: list[Frame]) -> None:
+    def __init__(self, player: Replay, film: list[Frame], batch_size: int) -> None:
         self._player = player
         self._frames = film
+        self._batch_size = batch_size
         self._next = 0
         self._closed = threading.Event()
 
     def take(self, timeout_s: float = 1.0) -> list[Frame]:
-        """Return the next frame when it is due: the first at once, none at the end.
+        """Return the next batch when it is due: the first at once, none at the end.
 
         Raises `ClusterError` if the feed is closed.
         """
@@ -89,10 +108,10 @@ class ReplayFeed(Closing):
             raise ClusterError(reason)
         if self._next >= len(self._frames):
             return []
-        frame = self._frames[self._next]
-        self._next += 1
-        self._player.at_s = frame.at_s
-        return [frame]
+        batch = self._frames[self._next : self._next + self._batch_size]
+        self._next += len(batch)
+        self._player.at_s = batch[-1].at_s
+        return batch
 
     def close(self) -> None:
         self._closed.set()

@@ -104,3 +104,13 @@ def test_a_capture_is_watched_like_a_cluster(packets):
         assert "3 overlay nodes" in repr(view)
     finally:
         view.close()
+
+
+def test_a_still_of_a_replay_shows_and_saves_the_whole_capture(packets, tmp_path):
+    with replay(packets, where="still", show=False) as view:
+        edges = view.to_pyvis().edges
+        page = view.save(tmp_path / "run.html").read_text("utf-8")
+
+    links = {(edge["from"], edge["to"]) for edge in edges}
+    assert links == {(ONE, TWO), (TWO, ONE), (ONE, THREE)}
+    assert f'["{ONE}","{THREE}","talked"]' in page
