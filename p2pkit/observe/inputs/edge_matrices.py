@@ -38,6 +38,7 @@ def stated_matrix(rows: Sequence[Row], header: bool | None) -> Edges:
     """Read a table that the caller says is a matrix, with or without labels."""
     for layout in _layouts(rows, header):
         if matrix := _parse_matrix(layout.rows, layout.first_column):
+            _reject_shifted_row(layout, matrix)
             return _edges_in_matrix(matrix, layout.names)
         if layout.is_labeled_twice:
             _reject_invalid_square(layout)
@@ -57,6 +58,7 @@ def recognized_matrix(rows: Sequence[Row], header: bool | None) -> Edges | None:
         else:
             matrix = _unmistakable_matrix(layout.rows, layout.first_column)
         if matrix:
+            _reject_shifted_row(layout, matrix)
             return _edges_in_matrix(matrix, layout.names)
         if layout.is_labeled_twice or _is_matrix_but_for_typos(layout, rows[0]):
             damaged.append(layout)
@@ -322,6 +324,28 @@ def _reject_invalid_square(layout: _Layout) -> None:
                 f"{row} has {len(entries)} entries, but the matrix has {len(names)} "
                 "columns: delete the extra ones"
             )
+
+
+def _reject_shifted_row(layout: _Layout, matrix: _Matrix) -> None:
+    """Reject the only short row of a matrix, if its column shows a gap inside it.
+
+    Blank entries may end a row, so a short row alone is no mistake.
+    """
+    entries = [row.cells[layout.first_column :] for row in layout.rows]
+    short = [number for number, row in enumerate(entries) if len(row) < len(matrix)]
+    if len(short) != 1 or any("" in row for row in entries):
+        return
+    (number,) = short
+    *written, _ = matrix[number]
+    column = [row[number] for row in matrix]
+    column[number] = 0.0  # the diagonal is in the shifted row
+    if written == column[:-1]:
+        return
+    if any(written == column[:gap] + column[gap + 1 :] for gap in range(len(column))):
+        raise FormatError(
+            f"{layout.rows[number]} has {len(entries[number])} entries, but the matrix "
+            f"has {len(matrix)} columns: write the missing one, 0 if there is no edge"
+        )
 
 
 def _reject_invalid_entries(rows: Sequence[Row]) -> None:

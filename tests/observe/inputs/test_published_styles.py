@@ -222,3 +222,16 @@ def test_a_matrix_with_a_damaged_row_is_refused(saved, rows, why):
 @pytest.mark.parametrize("text", ["a,b\na,c\nb,c", "a b c\nb a c\nc a b"])
 def test_a_list_whose_top_row_repeats_its_left_column_is_no_matrix(saved, text):
     assert edges(read_topology(saved(text))) == [("a", "b"), ("a", "c"), ("b", "c")]
+
+
+def test_a_matrix_row_that_lacks_an_inner_entry_is_refused(saved):
+    text = ",a,b,c\na,0,7,0\nb,7,0,8\nc,8,0"
+
+    with pytest.raises(P2PError, match=r"line 4 .* has 2 entries"):
+        read_topology(saved(text))
+
+
+def test_a_matrix_row_may_end_with_a_blank_entry(saved):
+    text = ",a,b,c\na,0,7,\nb,7,0,8\nc,0,8,0"
+
+    assert edges(read_topology(saved(text))) == [("a", "b"), ("b", "c")]
