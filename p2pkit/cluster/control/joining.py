@@ -78,7 +78,11 @@ def join(
     ):
         _retry_joins(run, newcomers, failed, deadline_s)
     raise_crash(run, newcomers, "while they joined")
-    return [f"{name}: {reason}" for name, reason in failed.items()]
+    return [
+        f"{name}: {reason}"
+        for name, reason in failed.items()
+        if not run.by_name[name].has_failed  # it died before, which is reported itself
+    ]
 
 
 def start_converged(run: ClusterRun, nodes: Sequence[NodeRecord]) -> None:

@@ -6,6 +6,7 @@ from contextlib import contextmanager
 import pytest
 
 from p2pkit import Cluster
+from p2pkit.cluster.control import joining
 from p2pkit.core import (
     ClusterError,
     CrashWarning,
@@ -241,3 +242,20 @@ def test_a_hidden_method_and_a_missing_self_are_named():
         cluster[0].count()
         with pytest.raises(ClusterError, match=r"self\.count hides the method"):
             cluster[0].count()
+
+
+class EarlyTypo(Wiki):
+    def __init__(self, ctx, config):
+        super().__init__(ctx, config)
+        ctx.after(0, lambda: self.txt)
+
+
+def test_a_crash_before_the_join_is_not_blamed_on_the_peers(monkeypatch):
+    def join_after_the_crash(run, nodes, *args):
+        run.wait_until(lambda: nodes[0].state == "dead", 10)
+        return joining.join(run, nodes, *args)
+
+    monkeypatch.setattr("p2pkit.cluster.cluster.join", join_after_the_crash)
+
+    with log_as_error(), pytest.warns(CrashWarning, match="no attribute 'txt'"):
+        Cluster(EarlyTypo, 1, 1).start().close()
