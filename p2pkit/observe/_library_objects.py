@@ -5,7 +5,8 @@ whose variable has another name. A test with ``is`` or ``isinstance`` then fails
 
 Such an object is sent as its name, a digest of its content, and a copy. The receiver
 takes its own object of that name if the digest is the same. If not, the sender has
-edited or replaced the object, and the receiver loads the copy.
+edited or replaced the object, and the receiver loads the copy. That copy is either the
+object itself, or a pickle of it that is loaded only if it is needed.
 """
 
 import copyreg
@@ -66,18 +67,21 @@ def is_sentinel(value: Any) -> bool:
     Other arguments and results of calls are copied, as their receiver may change them.
     """
     kind: Any = type(value)
-    if not may_be_sentinel(kind):
-        return False
+    return may_be_sentinel(kind) and has_scalar_state(value)
+
+
+def has_scalar_state(value: Any) -> bool:
+    """Return whether all attributes of an object are scalars."""
     state: Any = object.__getstate__(value)
     groups = state if isinstance(state, tuple) else [state]  # a dict, and the slots
     parts = (part for group in groups if group for part in group.values())
     return SCALARS.issuperset(map(type, parts))
 
 
-def reduce_by_name(value: Any, dumps: Callable[[Any], bytes]) -> tuple[Any, ...] | None:
+def reduce_by_name(value: Any, copy: Callable[[Any], Any]) -> tuple[Any, ...] | None:
     """Return how to pickle an object that a library holds, or None for any other.
 
-    `dumps` pickles the copy.
+    `copy` returns what is pickled as the copy.
     """
     if value is dataclasses.MISSING:  # in every dataclass, so it takes no search
         return pkgutil.resolve_name, ("dataclasses:MISSING",)
@@ -90,11 +94,17 @@ def reduce_by_name(value: Any, dumps: Callable[[Any], bytes]) -> tuple[Any, ...]
     place = _places(kind, len(sys.modules)).get(id(value))
     if place is None:
         return None
-    module, name = place
+    return reduce_variable(value, *place, copy)
+
+
+def reduce_variable(
+    value: Any, module: str, name: str, copy: Callable[[Any], Any]
+) -> tuple[Any, ...] | None:
+    """Return how to pickle a module's variable; None if it cannot go by its name."""
     is_still_there = _variables(module).get(name) is value
-    if not is_still_there or not (digest := _digest(value)):
+    if not is_still_there or not (digest := _digest(value, module)):
         return None
-    return _own_or_copy, (module, name, digest, dumps(value))
+    return _own_or_copy, (module, name, digest, copy(value))
 
 
 def find_collection(name: str, value: Any) -> tuple[str, str] | None:
@@ -103,7 +113,7 @@ def find_collection(name: str, value: Any) -> tuple[str, str] | None:
         return None
     for module, variables in _libraries(len(sys.modules)).items():
         if variables.get(name) is value:
-            digest = _digest(value)
+            digest = _digest(value, module)
             return (module, digest) if digest else None
     return None
 
@@ -165,12 +175,13 @@ def _places(kind: type, module_count: int) -> dict[int, tuple[str, str]]:
 # Comparing an object with that of another process.
 
 
-def _digest(value: Any) -> str:
-    """Return a digest of an object's content, or "" if it cannot be compared."""
+def _digest(value: Any, module: str) -> str:
+    """Return a digest of a module's object, or "" if it cannot be compared."""
+    package = module.partition(".")[0]
     digest = hashlib.sha256()
     # An object's own `__reduce__` may raise anything.
     with suppress(Exception):
-        for count, word in enumerate(_describe(value, ())):
+        for count, word in enumerate(_describe(value, package, ())):
             if count > MAX_PARTS:
                 return ""
             digest.update(f"{word!a} ".encode())
@@ -178,10 +189,10 @@ def _digest(value: Any) -> str:
     return ""
 
 
-def _describe(value: Any, outer: tuple[int, ...]) -> Iterator[Any]:
+def _describe(value: Any, package: str, outer: tuple[int, ...]) -> Iterator[Any]:
     """Yield words that are the same in every process for the same content.
 
-    Raises `pickle.PicklingError` if the user's code is in it, which no library made.
+    Raises `pickle.PicklingError` if it holds code of the user's from outside `package`.
     """
     kind = type(value)
     if kind in SCALARS:
@@ -190,19 +201,20 @@ def _describe(value: Any, outer: tuple[int, ...]) -> Iterator[Any]:
         yield outer.index(id(value))
     elif isinstance(value, ModuleType):
         yield value.__name__
-    elif isinstance(value, type | FunctionType) and _is_importable(value):
+    elif isinstance(value, type | FunctionType) and _is_importable(value, package):
         yield value.__module__, value.__qualname__
     else:
         parts = _parts(value)
         yield kind.__name__, len(parts)
         for part in parts:
-            yield from _describe(part, (*outer, id(value)))
+            yield from _describe(part, package, (*outer, id(value)))
 
 
-def _is_importable(definition: type | FunctionType) -> bool:
+def _is_importable(definition: type | FunctionType, package: str) -> bool:
     home = definition.__module__
     has_file = "__file__" in _variables(home)
-    if home == "__main__" or (has_file and not _is_library(home)):
+    is_users = home == "__main__" or (has_file and not _is_library(home))
+    if is_users and str(home).partition(".")[0] != package:
         reason = f"{definition.__qualname__} is not a library's"
         raise pickle.PicklingError(reason)
     return home == "builtins" or is_global(definition)
@@ -247,12 +259,12 @@ def _parts(value: Any) -> list[Any]:
 # The receiving side.
 
 
-def _own_or_copy(module: str, name: str, digest: str, copy: bytes) -> Any:
+def _own_or_copy(module: str, name: str, digest: str, copy: Any) -> Any:
     with suppress(ImportError, AttributeError):  # another machine may lack the library
         own = getattr(importlib.import_module(module), name)
-        if _digest(own) == digest:
+        if _digest(own, module) == digest:
             return own
-    return pickle.loads(copy)
+    return pickle.loads(copy) if type(copy) is bytes else copy
 
 
 def share_collection(
@@ -263,5 +275,5 @@ def share_collection(
     A library that is not loaded stays so: only its data is used.
     """
     variables = _variables(module)
-    if name in variables and _digest(variables[name]) == digest:
+    if name in variables and _digest(variables[name], module) == digest:
         function.__globals__[name] = variables[name]

@@ -98,6 +98,21 @@ def is_user_module(name: str) -> bool:
     return file.endswith(".py") and not is_installed_file(file)
 
 
+def user_variables() -> dict[int, tuple[str, str]]:
+    """Return the module and name of each variable in the user's files, by its id.
+
+    The first module that has an object is the one that made it.
+    """
+    places: dict[int, tuple[str, str]] = {}
+    for name, module in list(sys.modules.items()):
+        if type(module) is not ModuleType or module.__spec__ is None:
+            continue
+        if module.__name__ == name and is_user_module(name):
+            for variable, value in list(vars(module).items()):
+                places.setdefault(id(value), (name, variable))
+    return places
+
+
 def is_newer(name: str) -> bool:
     """Return whether a module's file changed or vanished since Python started."""
     module = sys.modules[name]

@@ -1,7 +1,8 @@
 """Pickle values together with the code that another process needs to load them.
 
 Builds on cloudpickle. `modules` decides what goes by value, `classes` rebuilds classes.
-An object that an installed module holds goes by its name there.
+An object that an installed module holds goes by its name there. So does a sentinel or a
+renamed class in a module that is sent as source.
 
 A function takes along only the globals that its code names, so ``eval`` and
 ``globals()`` do not find the others.
@@ -12,6 +13,7 @@ import functools
 import importlib
 import io
 import linecache
+import operator
 import os
 import pickle
 import pkgutil
@@ -22,6 +24,7 @@ import uuid
 import warnings
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
+from enum import Enum
 from types import CodeType, FunctionType, ModuleType
 from typing import Any
 
@@ -131,6 +134,22 @@ class Call:
         return self._reduced
 
 
+class _Copy:
+    """Unpickles as a copy of an instance, without being that instance in the memo."""
+
+    def __init__(self, value: Any) -> None:
+        self._value = value
+
+    def __reduce__(self) -> Any:
+        reducer = struct_reducer(type(self._value))
+        reduced = reducer(self._value) if reducer else self._value.__reduce_ex__(5)
+        if isinstance(reduced, str):  # the name of a global
+            return pickle.loads, (pickle.dumps(self._value),)
+        make, args, *state = reduced
+        # Not `make` itself: pickle would require that it makes a `_Copy`.
+        return operator.call, (make, *args), *state
+
+
 class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
     """Pickles one value. Without `policy` it is a reply, which carries no modules.
 
@@ -147,6 +166,7 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
         self._is_setup = is_setup
         self._ordinary_types: set[type] = set()  # their instances need no reducer
         self._copying: tuple[int, ...] = ()  # the libraries' objects that this is in
+        self._copies: dict[int, _Copy] = {}  # one each, so that a cycle ends
         self._globals: set[tuple[int, str]] = set()  # of functions, by namespace
         self.classes: set[type] = set()  # pickled by value
         self.imported: set[str] = set()  # the user's modules and protocols, by name
@@ -225,8 +245,11 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
             if isinstance(value, getattr(sys.modules.get(home), generator, ())):
                 self.has_copied_generator = True
         reducer = struct_reducer(kind)
-        if _library_objects.may_be_held(kind):
+        may_be_marker = self._is_setup and _is_marker_type(kind)
+        if may_be_marker or _library_objects.may_be_held(kind):
             if by_name := self._reduce_library_object(value):
+                return by_name
+            if may_be_marker and (by_name := self._reduce_user_object(value)):
                 return by_name
         elif reducer is None:
             self._ordinary_types.add(kind)
@@ -245,8 +268,24 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
             return None
         return _library_objects.reduce_by_name(value, self._copy)
 
-    def _copy(self, value: Any) -> bytes:
-        """Pickle a library's object itself, for a receiver that has another."""
+    @functools.cached_property
+    def _user_variables(self) -> dict[int, tuple[str, str]]:
+        return modules.user_variables()
+
+    def _reduce_user_object(self, value: Any) -> classes.ReduceTuple | None:
+        """Refer to a sentinel or a class in a module that the receiver imports."""
+        if not (isinstance(value, type) or _library_objects.has_scalar_state(value)):
+            return None
+        place = self._user_variables.get(id(value))
+        if place is None or self._by_value(place[0]):
+            return None
+        return _library_objects.reduce_variable(value, *place, self._copy)
+
+    def _copy(self, value: Any) -> bytes | _Copy:
+        """Return a copy of a module's object, for a receiver that has another."""
+        if not isinstance(value, (type, FunctionType)):
+            # In this pickle, so that it still shares its parts with other values
+            return self._copies.setdefault(id(value), _Copy(value))
         pickler = Pickler(self._policy, self._shared)
         pickler._copying = *self._copying, id(value)
         data = pickler.pack(value)
@@ -287,6 +326,9 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
         if not forced and (by_name := self._reduce_library_object(value)):
             return by_name
         if isinstance(value, type):
+            is_renamed = self._is_setup and not forced
+            if is_renamed and (by_name := self._reduce_user_object(value)):
+                return by_name
             self.classes.add(value)
             return classes.reduce_class(value, reduced)
         self._note_function(value)
@@ -382,6 +424,13 @@ def protocol_package(name: str) -> list[str]:
         return []
     prefix = f"{package}."
     return [module for module in list(sys.modules) if f"{module}.".startswith(prefix)]
+
+
+def _is_marker_type(kind: Any) -> bool:
+    """Return whether a module of the user's may have made a sentinel of this class."""
+    if kind.__eq__ is not object.__eq__ or issubclass(kind, Enum):
+        return False
+    return kind is object or modules.is_user_module(kind.__module__)
 
 
 def is_dispatcher(value: Any) -> bool:

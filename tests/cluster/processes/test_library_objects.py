@@ -2,10 +2,12 @@
 
 import dataclasses
 import importlib
+from math import inf
 
 import pytest
 
 from p2pkit import Cluster
+from p2pkit.cluster.processes import modules
 from p2pkit.observe.values import copied
 
 LIBRARY = """
@@ -136,3 +138,48 @@ def test_a_copy_keeps_only_the_sentinels_of_libraries():
 
     assert missing is dataclasses.MISSING
     assert other is not own
+
+
+SHARING = """
+POLICY.tags = TAGS = {"e"}
+OPTIONS.policy = POLICY
+OPTIONS.itself = OPTIONS
+
+class Sharing(Peer):
+    def shares(self):
+        return [
+            POLICY.tags is TAGS,
+            POLICY.marker is NAMED,
+            OPTIONS.policy is POLICY,
+            OPTIONS.itself is OPTIONS,
+        ]
+"""
+
+
+@pytest.mark.sockets
+def test_an_edited_object_still_shares_its_parts(cell):
+    exec(SHARING, cell)
+
+    with Cluster(cell["Sharing"], 1) as cluster:
+        assert cluster[0].shares() == [True] * 4
+
+
+@pytest.mark.sockets
+def test_sentinels_of_a_module_outside_site_packages_stay_themselves(
+    tmp_path, monkeypatch
+):
+    name = f"editable_{tmp_path.name}"
+    (tmp_path / f"{name}.py").write_text(LIBRARY)
+    monkeypatch.syspath_prepend(tmp_path)
+    monkeypatch.setattr(modules, "_process_start_s", lambda: inf)  # an older file
+    cell = {"__name__": "__main__"}
+    exec(CELL.replace("LIBRARY", name), cell)
+
+    with Cluster(cell["Peer"], 1) as cluster:
+        copies = cluster[0].copies()
+    exec(EDITS, cell)
+    with Cluster(cell["Peer"], 1) as cluster:
+        edited = cluster[0].edited()
+
+    assert {"BARE", "NAMED", "Shadowed", "Info", "Color", "Made"}.isdisjoint(copies)
+    assert edited == ("edited", [7], {"a": 1, "b": 2}, 5, 3, "hello h")
