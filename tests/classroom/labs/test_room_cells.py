@@ -8,11 +8,12 @@ import sys
 import pytest
 from nbformat.v4 import new_code_cell, new_notebook
 
-from p2pkit import Room
+from p2pkit import Cluster, Room
 from p2pkit.classroom.lab_files import marked, write
 from p2pkit.classroom.labs import LabSession, find
 from p2pkit.classroom.labs.check_report import NO_PICTURES
 from p2pkit.classroom.labs.lab import LOADED_MODULE
+from p2pkit.classroom.labs.lab1_gossip.wire import MAX_IDS, rumor_id
 from p2pkit.core import format_address, topologies
 from tests.classroom.labs.solutions import COURSE
 from tests.classroom.labs.solved_classes import NODES, names_of, solved
@@ -68,6 +69,56 @@ def test_the_cell_joins_a_room(slug, monkeypatch):
 
         with names["demo_me"]:
             assert room["Mia"].state == "alive"
+
+
+@pytest.mark.slow
+def test_lab_4_stores_a_name_only_in_a_second_step(monkeypatch, capsys):
+    slug = "lab4_kademlia"
+    monkeypatch.setattr(LabSession, "can_join", lambda *_: True)
+    names = solved_names(slug)
+    with Room(solved(slug), seed=1, answer_s=2, **ROOMS[slug]) as room:
+        exec(room_cell(slug, room.address, room.code), names)
+        with names["demo_me"]:
+            assert "stored" not in capsys.readouterr().out
+
+            names["demo_store"]()
+
+            key = int(capsys.readouterr().out.split()[-1].rstrip("."), 16)
+            assert any(room[1].get(key) == b"Mia" for _ in range(20))
+
+
+def test_lab_4_ends_a_join_that_begins_after_a_peers_message():
+    with Cluster(solved("lab4_kademlia"), nodes=4, carrier="virtual") as cluster:
+        first = cluster[0]  # the others have written to it, and it has had no contact
+        assert first.knows()
+
+        first.bootstrap([cluster[1].address], timeout_s=1)
+
+
+def publish_in_isolation(cluster, count):
+    """Return the ids of rumors that only a digest can bring to the other node."""
+    texts = [b"news %d" % number for number in range(count)]
+    cluster.partition([[0, 1], [2]])
+    for text in texts:
+        cluster[0].publish(text)
+    cluster.advance(10)
+    cluster.heal()
+    cluster.advance(5)
+    return [rumor_id(text) for text in texts]
+
+
+@pytest.mark.slow
+def test_lab_1_repairs_up_to_its_limit_and_then_names_it(caplog):
+    with Cluster(solved("lab1_gossip"), nodes=3, carrier="virtual", seed=1) as cluster:
+        rumors = publish_in_isolation(cluster, MAX_IDS)
+        assert all(map(cluster[2].knows, rumors))
+        assert not caplog.messages
+
+        cluster[0].publish(b"one too many")
+        cluster.advance(2)
+
+        [warning] = caplog.messages
+        assert f"more than {MAX_IDS} rumors" in warning
 
 
 @pytest.mark.parametrize("slug", ROOMS)

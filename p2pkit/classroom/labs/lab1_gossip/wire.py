@@ -1,6 +1,6 @@
 """Messages, settings and the base class of the stations of lab 1."""
 
-from collections.abc import Hashable, Sequence
+from collections.abc import Hashable, Sequence, Sized
 from hashlib import blake2b
 from math import floor
 from typing import Annotated, Any
@@ -10,6 +10,7 @@ from msgspec import Meta
 from p2pkit.classroom.labs._protocol import LabProtocol, TracingContext
 from p2pkit.core import (
     Address,
+    Dropped,
     Event,
     Heard,
     Message,
@@ -22,8 +23,11 @@ from p2pkit.harness import ProtocolSpec
 
 ID_BYTES = 8
 MAX_BODY_BYTES = 200
-MAX_IDS = 64
-"""Maximum ids per message: 64 ids of 8 bytes fill less than half a datagram."""
+MAX_IDS = 512
+"""Maximum ids per message, and so rumors per overlay: three each for a full room."""
+
+MAX_MESSAGE_BYTES = 8_192
+"""Enough for `MAX_IDS` ids, and less than the largest datagram that macOS sends."""
 
 EARLY_ROUNDS = 0.01
 """The part of a round by which its timer may fire early, and still count for it."""
@@ -78,7 +82,20 @@ class Config(Settings, frozen=True, kw_only=True):
 
 
 class _RumorTracing(TracingContext):
-    """Adds to each `Learned` the peer from which the rumor came."""
+    """Adds to each `Learned` the peer from which the rumor came.
+
+    It also drops a `Digest` that is too long, which its receiver would take for a
+    mistake of the student's.
+    """
+
+    def send(self, to: Address, message: Any) -> None:
+        is_digest = isinstance(message, Digest) and isinstance(message.rumors, Sized)
+        if is_digest and len(message.rumors) > MAX_IDS:
+            what = f"a Digest of more than {MAX_IDS} rumors"
+            advice = "that is this lab's limit, and repair stops: start a new overlay"
+            self.inner.emit(Dropped(what, advice))
+        else:
+            self.inner.send(to, message)
 
     def emit(self, event: Event) -> None:
         self.inner.emit(event)
@@ -109,7 +126,7 @@ class GossipProtocol(LabProtocol):
         The peers that this station may send to, excluding itself.
     """
 
-    codec = MsgpackCodec(Tell, Known, Digest, Want)
+    codec = MsgpackCodec(Tell, Known, Digest, Want, max_bytes=MAX_MESSAGE_BYTES)
     Config = Config
     description = "p2pkit.classroom._lab_descriptions:GOSSIP"
     _tracing = _RumorTracing

@@ -147,8 +147,10 @@ class KademliaProtocol(LabProtocol):
     def bootstrap(self, contacts: Sequence[Address]) -> Operation[None] | None:
         """Join: look up our own id, through contacts; the first node has none."""
         self._contacts = tuple(contacts)
-        if contacts:
+        if contacts and self._is_examined:
             self._join()
+        elif contacts:  # a peer that has written to us already may itself know no one
+            self.__query_contacts()
         part = self.ctx.rng.random()
         self.ctx.after((1 + part) * self.config.refresh_s, self._on_refresh)
         return self.__joining if contacts else None
@@ -305,8 +307,11 @@ class KademliaProtocol(LabProtocol):
     def _join(self) -> None:
         """Query all contacts until one responds; then look up our own id."""
         if self.buckets:
-            self.lookup(self.me.id, lambda closest, value: None)
-            return
+            self.lookup(self.me.id, self.__on_joined)
+        else:
+            self.__query_contacts()
+
+    def __query_contacts(self) -> None:
         for contact in self._contacts:
             make = partial(FindNode, target=self.me.id)
             self.request(contact, make, self.__on_join_reply)
@@ -314,11 +319,14 @@ class KademliaProtocol(LabProtocol):
 
     def __on_join_reply(self, reply: Any) -> None:
         """In a cluster, which waits for the join, look up our own id at once."""
-        joining = self.__joining
         if reply is None or self._is_examined or self._running_lookups[self.me.id]:
             return
-        if not self.__start_lookup(self.me.id, lambda *_: joining.finish(None), False):
-            joining.finish(None)
+        if not self.__start_lookup(self.me.id, self.__on_joined, False):
+            self.__on_joined()
+
+    def __on_joined(self, *_: object) -> None:
+        if not self._is_examined:
+            self.__joining.finish(None)
 
     def _on_refresh(self) -> None:
         self.ctx.after(self.config.refresh_s, self._on_refresh)
