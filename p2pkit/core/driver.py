@@ -178,6 +178,9 @@ class NodeTimer(msgspec.Struct, eq=False):
         if node is None:
             require_ran(call())
         elif node.state is ALIVE:
+            tap: Any = node._driver.tap
+            if tap is not None and hasattr(tap, "on_timer"):
+                tap.on_timer(self)
             self._call = None
             node.cause = self._cause | VIA_TIMER
             node.guard(call)

@@ -190,3 +190,57 @@ def test_a_rumor_is_told_by_its_text_and_its_time_to_spread(kind):
     first, *_, last = cluster.trace.of(Heard)
     took = duration_text(last.at_s - first.at_s)
     assert sentence.endswith(f"; “news” took {took} to spread.")
+
+
+class Relay(Writer):
+    """Passes all writes on together, shortly after the first of them."""
+
+    waiting = 0
+
+    async def write_to(self, address, delay_s):
+        await self.sleep(delay_s)
+        self.ctx.send(address, Write())
+        await self.sleep(1)
+
+    def receive(self, sender, message):
+        self.waiting += 1
+        if self.waiting == 1 and self.ctx.me.address == self.relay:
+            self.arm()
+
+    def choose(self, address):
+        self.relay = address
+
+    def arm(self):
+        self.ctx.after(0.2, self.flush)
+
+    def flush(self):
+        for _ in range(self.waiting):
+            self.write()
+
+    def write_later(self, address):
+        as_maintenance(self.ctx.after(0.4, lambda: self.ctx.send(address, Write())))
+
+
+class AsyncRelay(Relay):
+    def arm(self):
+        self.spawn(self._linger())
+
+    async def _linger(self):
+        await self.sleep(0.2)
+        self.flush()
+
+
+@pytest.mark.parametrize(
+    ("kind", "title"),
+    [(Relay, "the timer flush"), (AsyncRelay, "the background method _linger")],
+)
+def test_work_that_begins_and_ends_during_a_call_is_named(kind, title):
+    with watched(kind, 3) as cluster:
+        relay = cluster[1].address
+        for index in range(3):
+            cluster.run.call(index, "choose", (relay,), {})
+        cluster.run.call(2, "write_later", (relay,), {})
+        cluster[0].write_to(relay, 0.5)
+        story = final_report(cluster).story
+
+    assert f"messages of {title} (3 other messages" in story.uncounted

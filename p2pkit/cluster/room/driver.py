@@ -14,6 +14,7 @@ from typing import Any
 
 from p2pkit.cluster.room import frames
 from p2pkit.cluster.room.values import dump_value
+from p2pkit.cluster.telemetry.standing import StandingWork
 from p2pkit.core import (
     Address,
     Contact,
@@ -73,6 +74,7 @@ class GuestDriver:
         self._timers: dict[int, NodeTimer] = {}  # that the seat has
         self._immediate: deque[NodeTimer] = deque()
         self._effects: list[frames.GuestEffect] = []
+        self._standing = StandingWork()
         self._cause = 0  # of the latest effect
         self._outputs = self._output_bytes = 0
         self._is_rejected = False
@@ -161,11 +163,14 @@ class GuestDriver:
             self._node.cause = self._immediate[0]._cause
             self._set_timer(self._immediate.popleft(), 0.0)
         running = chain(*(tasks.waiting_causes() for tasks in self._node._tasks))
+        standing = self._standing.waiting([self._node], self._timers.values())
+        standing_causes = dict.fromkeys(work.cause for work in standing)
         answer = frames.Answer(
             self._effects,
             self._is_rejected,
             list(islice(dict.fromkeys(running), frames.MAX_WAITS)),
             dict(self._shared_timers()),
+            list(islice(standing_causes, frames.MAX_WAITS)),
         )
         self._effects = []
         self._outputs = self._output_bytes = 0

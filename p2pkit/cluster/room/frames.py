@@ -205,6 +205,8 @@ class Answer(Frame, frozen=True):
     running: Annotated[list[Number], Meta(max_length=MAX_WAITS)] = []
     # By timer, the causes that it serves in place of its own; see `share_timer`
     shared: Annotated[dict[Number, Waits], Meta(max_length=MAX_TIMERS)] = {}
+    # The causes of its timers and tasks that may send for any call
+    standing: Annotated[list[Number], Meta(max_length=MAX_WAITS)] = []
 
 
 class Report(Frame, frozen=True):

@@ -180,6 +180,10 @@ class Seat:
         numbers = (*self._answer.running, *self._connection.pending_causes())
         return map(self._cause_of, filter(None, numbers))
 
+    def standing_causes(self) -> Iterator[int]:
+        """Yield the causes of her timers and tasks that may send for any call."""
+        return map(self._cause_of, self._answer.standing)
+
     @property
     def _is_vacant(self) -> bool:
         return self._node.state is not NodeState.DEAD and not self._connection.is_open
@@ -231,10 +235,10 @@ class Seat:
     def _on_answer(self, frame: frames.Input, answer: frames.Answer) -> None:
         if self._node.state is NodeState.DEAD:
             return
-        self._answer = answer
         self._node.cause = self._cause_of(frame.cause)
         if isinstance(tap := self._node._driver.tap, CauseLog):
-            tap.on_late_reaction(self._node)
+            tap.on_late_reaction(self._node)  # it reads the previous answer
+        self._answer = answer
         if isinstance(frame.task, frames.Fire):
             self._timers.pop(frame.task.timer, None)
         if answer.is_rejected:

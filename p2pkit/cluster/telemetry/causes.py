@@ -8,7 +8,8 @@ operation; `joined_log` joins them.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from copy import copy
 from functools import cache
 from math import inf
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple
@@ -17,7 +18,7 @@ from msgspec import Struct
 
 from p2pkit.cluster.telemetry.default_drawing import look_function
 from p2pkit.cluster.telemetry.reporter import read_look
-from p2pkit.cluster.telemetry.standing import StandingWork
+from p2pkit.cluster.telemetry.standing import Standing, StandingWork
 from p2pkit.core import Address, Crashed, Node, NodeState, Record, Reply, Tap
 from p2pkit.core.driver import VIA_TIMER, NodeTimer
 from p2pkit.protocols.registry import find_description
@@ -167,6 +168,7 @@ class CauseLog:
         self._log_looks()
         self._standing = StandingWork()
         self._standing_s = -inf  # when it was last listed
+        self._fired: NodeTimer | None = None  # the latest timer, as it was before
         self._log_standing()
         self.install()
 
@@ -208,6 +210,8 @@ class CauseLog:
         return LogPart(self.cause, next(iter(self._nodes), ""), entries, due, streams)
 
     def sent(self, node: Node, to: Address, message: Any, data: bytes) -> None:
+        if node.cause & VIA_TIMER:  # it may begin and end between two listings
+            self._log_new(self._standing.acting(node, self._fired))
         is_useful = self._is_useful(node, message)
         kind = type(message).__name__
         if entry := self._log(node.name, "sent", kind, identify(data), to):
@@ -220,6 +224,10 @@ class CauseLog:
             self._sending = entry, data
         if self._behind is not None and self._behind.sends:
             self._behind.sent(node, to, message, data)
+
+    def on_timer(self, timer: NodeTimer) -> None:
+        """Note the timer that is about to run."""
+        self._fired = copy(timer)
 
     def on_delays(self, delays_s: tuple[float, ...]) -> None:
         """Note the fault plan's verdict on the datagram that was just sent."""
@@ -267,6 +275,7 @@ class CauseLog:
         """Read a node's look again: a proxy reacts some time after its input."""
         self._log_looks()
         self._reacting[node.name] = self._now(), node.cause
+        self._log_new(self._standing.waiting([node], []))
 
     def on_record(self, record: Record) -> None:
         sending = self._sending  # a drop emits its event before it is reported
@@ -321,8 +330,14 @@ class CauseLog:
         nodes = self._nodes.values()
         timers = [timer for _, timer in self._driver._timers()]
         timers += [timer for node in nodes for timer in node.held_timers]
-        for name, cause, title in self._standing.new(nodes, timers):
-            self._entries.append(LogEntry(now_s, name, "standing", cause, title, None))
+        self._log_new(self._standing.waiting(nodes, timers))
+
+    def _log_new(self, present: Iterable[Standing]) -> None:
+        if self._is_stopped:
+            return
+        for name, cause, title in self._standing.new(present):
+            entry = LogEntry(self._now(), name, "standing", cause, title, None)
+            self._entries.append(entry)
 
     def _end(self, reason: str) -> None:
         self._log_standing()

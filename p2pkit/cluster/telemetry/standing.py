@@ -10,11 +10,16 @@ from typing import Any, NamedTuple
 from p2pkit.core import Node, NodeState
 from p2pkit.core.causes import Stated, stated_of
 from p2pkit.core.driver import VIA_TIMER, NodeTimer
+from p2pkit.core.tasks import AsyncTask, Tasks
 from p2pkit.protocols.registry import find_description
 
 _CORE = "p2pkit.core"
 """Its timers resend a request, or wake a task, which is listed in their place."""
 
+_SEAT = "p2pkit.cluster.room.seat"
+"""Its timers are those of a guest, whose laptop says which of them count."""
+
+_GUEST = "a guest's timer or method"
 _TIMER = "a timer", "the timer {}"
 _TASK = "a background method", "the background method {}"
 _CALL = "another call", "another call ({})"
@@ -38,12 +43,38 @@ class StandingWork:
             partial(_title, cache(_maintenance_of))
         )
 
-    def new(self, nodes: Iterable[Node], timers: Iterable[NodeTimer]) -> list[Standing]:
+    def new(self, present: Iterable[Standing]) -> list[Standing]:
         """Return those that no earlier call has returned."""
-        present = dict.fromkeys([*self._of_timers(timers), *self._of_tasks(nodes)])
-        new = [standing for standing in present if standing not in self._listed]
+        new = [work for work in dict.fromkeys(present) if work not in self._listed]
         self._listed.update(new)
         return new
+
+    def waiting(
+        self, nodes: Iterable[Node], timers: Iterable[NodeTimer]
+    ) -> Iterator[Standing]:
+        """Yield those among some timers, and among the tasks of some nodes."""
+        yield from self._of_timers(timers)
+        for node in nodes:
+            if node.state is NodeState.DEAD:
+                continue
+            for tasks in node._tasks:
+                if not isinstance(tasks, Tasks):  # a seat
+                    for cause in tasks.standing_causes():
+                        yield Standing(node.name, cause & ~VIA_TIMER, _GUEST)
+                    continue
+                for task in tasks.running:
+                    if task.parent not in tasks.running:
+                        yield from self._of_task(node, task)
+
+    def acting(self, node: Node, fired: NodeTimer | None) -> Iterator[Standing]:
+        """Yield the task that a node is running, and the timer that has just fired."""
+        if fired is not None and fired._node is node:
+            yield from self._of_timers([fired])
+        for tasks in node._tasks:
+            if isinstance(tasks, Tasks) and (task := tasks.current) is not None:
+                while task.parent is not None and task.parent in tasks.running:
+                    task = task.parent
+                yield from self._of_task(node, task)
 
     def _of_timers(self, timers: Iterable[NodeTimer]) -> Iterator[Standing]:
         for timer in timers:
@@ -61,30 +92,24 @@ class StandingWork:
                 for cause, _ in waits:
                     yield Standing(node.name, cause & ~VIA_TIMER, title)
 
-    def _of_tasks(self, nodes: Iterable[Node]) -> Iterator[Standing]:
-        for node in nodes:
-            if node.state is NodeState.DEAD:
-                continue
-            for tasks in node._tasks:
-                running = getattr(tasks, "running", ())  # a seat has none of its own
-                for task in running:
-                    frame = task.coroutine.cr_frame
-                    if frame is None or task.parent in running or stated_of(task):
-                        continue
-                    is_call = task.is_public and not task.is_spawned
-                    words = _CALL if is_call else _TASK
-                    module = frame.f_globals.get("__name__", "")
-                    name = task.coroutine.__qualname__
-                    if title := self._title_of(
-                        type(node.protocol), module, name, words
-                    ):
-                        yield Standing(node.name, task.cause & ~VIA_TIMER, title)
+    def _of_task(self, node: Node, task: AsyncTask[Any]) -> Iterator[Standing]:
+        coroutine: Any = task.coroutine
+        frame = coroutine.cr_frame
+        if frame is None or stated_of(task):
+            return
+        words = _CALL if task.is_public and not task.is_spawned else _TASK
+        module = frame.f_globals.get("__name__", "")
+        name = coroutine.__qualname__
+        if title := self._title_of(type(node.protocol), module, name, words):
+            yield Standing(node.name, task.cause & ~VIA_TIMER, title)
 
 
 def _maintenance_of(kind: type) -> set[str]:
     """Return the modules and methods that a class and its bases call maintenance."""
     descriptions = (find_description(base)[1] for base in kind.__mro__)
-    return {_CORE}.union(*(description._maintenance for description in descriptions))
+    return {_CORE, _SEAT}.union(
+        *(description._maintenance for description in descriptions)
+    )
 
 
 def _title(

@@ -15,6 +15,7 @@ from tests.classroom.labs.solutions import COURSE
 from tests.classroom.labs.solved_classes import NODES, names_of, solved
 from tests.cluster.room.hall import hall_of
 from tests.scenes.generated_programs import Witness, disturb, load, seeds, told, truth
+from tests.scenes.test_call_lines import Writer
 
 pytestmark = [pytest.mark.sockets, pytest.mark.slow]
 
@@ -168,3 +169,29 @@ def test_a_guests_call_has_the_programs_messages_hops_and_losses(seeds):
         assert len(cost.packets) == sum(not is_lost for *_, is_lost in expected), seed
         assert not (expected and cost.is_lower_bound), seed
         assert (told(story) if story else []) == expected, seed
+
+
+@pytest.mark.parametrize("kind", [textbook.Kademlia, protocols.Kademlia])
+def test_a_guests_maintenance_gets_no_line_in_a_cost(kind):
+    with hall_of(kind, 4) as hall:
+        ada, _ = hall.fill(kind, kind)
+        room = hall.room.wait_ready()
+        with measure_cost(room) as cost:
+            ada.put(b"song")
+
+    assert cost.packets
+    assert cost.notes == []
+
+
+def test_a_guests_standing_timer_is_named_in_a_cost():
+    with hall_of(Writer, 2) as hall:
+        hall.fill(Writer)
+        room = hall.room.wait_ready()
+        with measure_cost(room) as before:
+            room["Ada"].write()
+        room["Ada"].tick()
+        with measure_cost(room) as after:
+            room["Ada"].write()
+
+    assert before.notes == []
+    assert after.notes[0].startswith("Not counted: messages of a guest's timer")
