@@ -13,7 +13,12 @@ from p2pkit.core.addresses import (
     parse_address,
     short,
 )
-from p2pkit.core.causes import as_maintenance, as_shared, present_cause, working_for
+from p2pkit.core.causes import (
+    as_maintenance,
+    as_queue_worker,
+    current_cause,
+    working_for,
+)
 from p2pkit.core.context import NO_TIMER as NO_TIMER  # internal
 from p2pkit.core.context import (
     BothContext,
@@ -138,12 +143,12 @@ __all__ = [
     "Timer",
     "TransportError",
     "as_maintenance",
-    "as_shared",
+    "as_queue_worker",
     "brief",
+    "current_cause",
     "format_address",
     "message_id",
     "parse_address",
-    "present_cause",
     "require_payload",
     "short",
     "working_for",

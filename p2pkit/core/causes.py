@@ -27,7 +27,7 @@ class Stated:
         causes = list(self.causes())
         is_valid = all(isinstance(cause, int) for cause in causes)
         validate(
-            is_valid, "each must be a number from present_cause", causes, TypeError
+            is_valid, "each must be a number from current_cause", causes, TypeError
         )
         return [(cause, 0.0) for cause in causes]
 
@@ -38,7 +38,7 @@ def node_of(ctx: object) -> Node | None:
     return node if isinstance(node, Node) else None
 
 
-def present_cause(ctx: object) -> int:
+def current_cause(ctx: object) -> int:
     """Return a number for the call or message that a node is handling now.
 
     Keep it beside the work that you queue, and pass it to `working_for` later.
@@ -55,7 +55,7 @@ def share_timer(
         timer._serves = serves
 
 
-def as_shared(timer: T, causes: Callable[[], Iterable[int]]) -> T:
+def as_queue_worker(timer: T, causes: Callable[[], Iterable[int]]) -> T:
     """State that a timer works off a queue, so that calls wait for their part of it.
 
     Parameters
@@ -63,7 +63,7 @@ def as_shared(timer: T, causes: Callable[[], Iterable[int]]) -> T:
     timer : Timer or Operation
         What ``ctx.after`` or `Protocol.spawn` has returned; it is returned again.
     causes : function
-        Returns the `present_cause` of each item that is still in the queue.
+        Returns the `current_cause` of each item that is still in the queue.
     """
     wanted = "give what self.ctx.after(...) or self.spawn(...) returns"
     validate(not callable(timer), wanted, timer, TypeError)
@@ -86,7 +86,7 @@ def as_maintenance(timer: T) -> T:
     timer : Timer or Operation
         What ``ctx.after`` or `Protocol.spawn` has returned; it is returned again.
     """
-    return as_shared(timer, tuple)
+    return as_queue_worker(timer, tuple)
 
 
 def stated_of(task: Any) -> Stated | None:
@@ -100,10 +100,10 @@ def stated_of(task: Any) -> Stated | None:
 
 @contextmanager
 def working_for(ctx: object, cause: int) -> Iterator[None]:
-    """Count what a ``with`` block sends for the call of an earlier `present_cause`.
+    """Count what a ``with`` block sends for the call of an earlier `current_cause`.
 
-    The block must not ``await``. Pass the timer that runs it to `as_shared`, so that
-    the call waits for it. A timer that sends for no call goes to `as_maintenance`.
+    The block must not ``await``. Pass the timer that runs it to `as_queue_worker`, so
+    that the call waits for it. A timer that sends for no call goes to `as_maintenance`.
     """
     if (node := node_of(ctx)) is None:
         yield

@@ -107,12 +107,12 @@ class Router(Protocol):
                 self._send_now(peer, message)
         timer = self.ctx.after(ROUND_S, self._flush)
         if self.config.sender == "stated queue":
-            core.as_shared(timer, lambda: [cause for cause, *_ in self._queue])
+            core.as_queue_worker(timer, lambda: [cause for cause, *_ in self._queue])
 
     def _send(self, peer, message, is_queued=True):
         if "queue" in self.config.sender and is_queued:
             is_stated = self.config.sender == "stated queue"
-            cause = core.present_cause(self.ctx) if is_stated else 0
+            cause = core.current_cause(self.ctx) if is_stated else 0
             self._queue.append((cause, peer, message))
         elif self.config.sender == "own timer":
             self.ctx.after(ROUND_S, lambda: self._send_now(peer, message))

@@ -10,8 +10,8 @@ from p2pkit.core import (
     P2PError,
     Protocol,
     as_maintenance,
-    as_shared,
-    present_cause,
+    as_queue_worker,
+    current_cause,
     working_for,
 )
 from p2pkit.core.description import Description
@@ -92,14 +92,14 @@ def test_rejects_a_function_in_place_of_its_timer():
 def test_causes_that_are_no_numbers_get_a_note():
     class Mistaken(Writer):
         def share(self):
-            as_shared(self.ctx.after(1, self.write), lambda: ["item"])
+            as_queue_worker(self.ctx.after(1, self.write), lambda: ["item"])
             self.write()
 
     with watched(Mistaken, 2) as cluster:
         cluster[0].share()
         [note] = final_report(cluster).story.notes
 
-    assert "as_shared raised TypeError: each must be a number" in note
+    assert "causes() raised TypeError: each must be a number" in note
 
 
 def test_a_subclass_inherits_what_is_maintenance_but_its_own_timer_is_named():
@@ -122,10 +122,10 @@ class Flusher(Writer):
     def __init__(self, ctx, config):
         super().__init__(ctx, config)
         self._queue = []
-        as_shared(self.spawn(self._flush()), lambda: self._queue)
+        as_queue_worker(self.spawn(self._flush()), lambda: self._queue)
 
     def enqueue(self, count):
-        self._queue += [present_cause(self.ctx)] * count
+        self._queue += [current_cause(self.ctx)] * count
 
     async def _flush(self):
         while True:

@@ -362,9 +362,7 @@ class CauseLog:
                     earliest[key] = at_s, work
         except Exception as error:  # noqa: BLE001  # in the class's own function
             problem = Crashed.of(error).error
-            note = (
-                f"Not awaited: timers, since the causes of as_shared raised {problem}."
-            )
+            note = f"Not awaited: timers, since a queue's causes() raised {problem}."
             self._entries.append(
                 LogEntry(self._now(), "", "class error", 0, note, None)
             )

@@ -10,7 +10,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 
 from p2pkit.core import Address, Context, Event
-from p2pkit.core.causes import present_cause, working_for
+from p2pkit.core.causes import current_cause, working_for
 from p2pkit.systems.bittorrent.protocol import messages as m
 from p2pkit.systems.bittorrent.protocol.messages import BitTorrentConfig
 from p2pkit.systems.bittorrent.protocol.neighbor import Neighbor
@@ -56,7 +56,7 @@ class Downloader:
         self.content = content
         self.neighbors = neighbors
         self._ban = ban
-        self._cause = present_cause(ctx)  # the call that wants the content
+        self._cause = current_cause(ctx)  # the call that wants the content
         ask_for = partial(blocks, content.metainfo)
         self.picker = Picker(
             content.missing, content.metainfo.count, ask_for, config.picking, ctx.rng

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from p2pkit import core
 from p2pkit.core import Address, Edge, LocalProtocolError, Operation, Recent, Rng
-from p2pkit.core.causes import as_maintenance, present_cause, working_for
+from p2pkit.core.causes import as_maintenance, current_cause, working_for
 from p2pkit.systems.bittorrent.protocol import extensions
 from p2pkit.systems.bittorrent.protocol import messages as m
 from p2pkit.systems.bittorrent.protocol.encryption import MAX_PADDING, PeerStream
@@ -123,7 +123,7 @@ class BitTorrent(core.Protocol):
     def fetch(self, magnet: str) -> Operation[bytes]:
         """Download content into memory by its magnet link, then seed it."""
         operation: Operation[bytes] = Operation("fetch", began_s=self.ctx.now())
-        cause = present_cause(self.ctx)
+        cause = current_cause(self.ctx)
 
         def on_learned(learned: Operation[Metainfo]) -> None:
             with working_for(self.ctx, cause):

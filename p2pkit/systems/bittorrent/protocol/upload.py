@@ -9,7 +9,7 @@ Read first: ``choking.py``. Read next: ``exchange.py``.
 from collections.abc import Sequence
 
 from p2pkit.core import Address, Context, RemoteProtocolError
-from p2pkit.core.causes import present_cause, working_for
+from p2pkit.core.causes import current_cause, working_for
 from p2pkit.systems.bittorrent.protocol import messages as m
 from p2pkit.systems.bittorrent.protocol.choking import Choker
 from p2pkit.systems.bittorrent.protocol.messages import BitTorrentConfig
@@ -67,7 +67,7 @@ class Uploader:
         # Requests queued before a choke are still served: half a piece is useless.
         if not peer.queued:
             self._waiting[peer] = None
-        peer.queued[request] = present_cause(self.ctx)
+        peer.queued[request] = current_cause(self.ctx)
         if not self._is_serving:
             self._is_serving = True
             self._due_s = self.ctx.now()
