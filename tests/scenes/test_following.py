@@ -274,8 +274,8 @@ def test_only_the_messages_that_an_action_caused_are_counted(backend):
         ("n02", "n03", "Bye", 3): 1,
     }
     assert all(one["size_bytes"] > 100 and one["ok"] for one in hops)
-    assert [note[:42] for note in played["notes"]] == [
-        "Not counted: messages of the timer _tick ("
+    assert [note.partition(" (")[0] for note in played["notes"]] == [
+        "Not counted: messages of a timer and the timer _tick"
     ]
 
 
