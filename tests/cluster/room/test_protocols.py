@@ -9,13 +9,21 @@ import pytest
 from p2pkit import check, measure_cost, protocols, textbook
 from p2pkit.classroom.lab_files.verify import apply_wrong_answer, read_wrong
 from p2pkit.classroom.labs.lab1_gossip import rumor_id
-from p2pkit.core import Contact, Finished, Heard, Id, topologies
+from p2pkit.core import (
+    Contact,
+    Finished,
+    Heard,
+    Id,
+    Message,
+    MsgpackCodec,
+    Protocol,
+    topologies,
+)
 from p2pkit.scenes.director import director
 from tests.classroom.labs.solutions import COURSE
 from tests.classroom.labs.solved_classes import NODES, names_of, solved
 from tests.cluster.room.hall import hall_of
 from tests.scenes.generated_programs import Witness, disturb, load, seeds, told, truth
-from tests.scenes.test_call_lines import Writer
 
 pytestmark = [pytest.mark.sockets, pytest.mark.slow]
 
@@ -181,6 +189,23 @@ def test_a_guests_maintenance_gets_no_line_in_a_cost(kind):
 
     assert cost.packets
     assert cost.notes == []
+
+
+class Write(Message, frozen=True):
+    pass
+
+
+class Writer(Protocol):
+    codec = MsgpackCodec(Write)
+
+    def write(self):
+        self.ctx.send(self.contacts[0], Write())
+
+    def tick(self):
+        self.ctx.after(1, self.tick)
+
+    def receive(self, sender, message):
+        pass
 
 
 def test_a_guests_standing_timer_is_named_in_a_cost():
