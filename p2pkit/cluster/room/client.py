@@ -9,6 +9,7 @@ from contextlib import suppress
 from msgspec.structs import replace
 
 from p2pkit.cluster.room import frames, tls
+from p2pkit.cluster.room.addresses import why_unforeseen, why_unreachable
 from p2pkit.core import Address, ClusterError, P2PError, format_address
 
 CONNECT_TIMEOUT_S = 5.0
@@ -81,6 +82,8 @@ class Client:
             dismissed = frames.Dismissed(_LOST)
         except (P2PError, *frames.UNDECODABLE) as error:
             dismissed = frames.Dismissed(f"cannot read the room's data: {error}")
+        except Exception as error:  # noqa: BLE001  # or she would wait for her seat
+            dismissed = frames.Dismissed(why_unforeseen(error))
         self._on_end(ClusterError(printable(dismissed.reason)), dismissed.is_expected)
 
     async def _connect(self) -> asyncio.StreamReader:
@@ -89,7 +92,7 @@ class Client:
             async with asyncio.timeout(CONNECT_TIMEOUT_S):
                 reader, writer = await asyncio.open_connection(*self._address)
         except OSError as error:
-            raise ClusterError(_why_unreachable(where, error)) from None
+            raise ClusterError(why_unreachable(self._address, error)) from None
         self._writer = writer
         try:
             async with asyncio.timeout(2 * CONNECT_TIMEOUT_S):
@@ -123,13 +126,3 @@ class Client:
 def printable(text: str) -> str:
     """Return the room's text without what could control a terminal."""
     return "".join(char if char.isprintable() else " " for char in text)
-
-
-def _why_unreachable(where: str, error: OSError) -> str:
-    if isinstance(error, ConnectionRefusedError):
-        return f"no room is open at {where}: copy the address from the projector"
-    return (
-        f"there is no route to {where}: check the address, and that you are in the "
-        "lecturer's network without a VPN. If that is so, her firewall or the Wi-Fi "
-        "blocks connections to her laptop"
-    )

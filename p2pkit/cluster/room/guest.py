@@ -1,6 +1,7 @@
 """`Guest`, a student's end of a room: the handle of her own node."""
 
 import logging
+import sys
 import threading
 from collections.abc import Callable
 from concurrent.futures import Future, InvalidStateError
@@ -12,14 +13,17 @@ from p2pkit.cluster.class_warnings import warn_of_mistakes
 from p2pkit.cluster.control.calls import method_of, require_method
 from p2pkit.cluster.options import DEFAULT_TIMEOUT_S, require_seconds
 from p2pkit.cluster.room import admission, frames, tls
+from p2pkit.cluster.room.activity import Activity
+from p2pkit.cluster.room.addresses import parse_room_address
 from p2pkit.cluster.room.client import Client
 from p2pkit.cluster.room.values import dump_or_describe
 from p2pkit.cluster.room.worker import OwnCall, Worker
-from p2pkit.core import Address, ClusterError, Id, RequestTimeout, parse_address
+from p2pkit.core import Address, ClusterError, Id, RequestTimeout, format_address
 from p2pkit.core._waits import wait_for_all
 from p2pkit.core.async_methods import wrap_async_methods
 from p2pkit.core.context import public_methods
 from p2pkit.core.errors import Closing, close_on_error
+from p2pkit.core.libraries import ipython_shell
 
 _TIMEOUT_S = DEFAULT_TIMEOUT_S["real"]
 
@@ -41,7 +45,8 @@ class Guest(Closing):
     Parameters
     ----------
     address : str
-        The room's ``HOST:PORT``, from the projector.
+        The room's ``HOST:PORT``, from the projector. The default port is 7070, and the
+        host may be a name.
     code : str
         The room's code, from the projector.
     name : str
@@ -68,11 +73,11 @@ class Guest(Closing):
         admission.require_datagram_class(protocol_class)
         self._protocol_class: Any = protocol_class
         self._name = admission.clean_name(name)
-        room = parse_address(str(address))
         messages = admission.messages_of(protocol_class)
         hello = frames.Hello(
             tls.parse_code(code), admission.VERSION, self._name, b"", messages
         )
+        room = parse_room_address(address)
         wrap_async_methods(protocol_class)
         warn_of_mistakes(protocol_class, is_virtual=False)
         self._requests = count(1)
@@ -85,6 +90,7 @@ class Guest(Closing):
             _result(self._worker.seated, "the wait for your seat", SEAT_TIMEOUT_S)
             if wait_for_all([self._worker.joined], JOIN_WAIT_S):
                 self._worker.joined.result()
+                _print_joined(self._name, room, protocol_class)
             else:
                 with suppress(InvalidStateError):  # no one waits for it any more
                     self._worker.joined.set_result(None)
@@ -156,6 +162,13 @@ class Guest(Closing):
         self._client.send(frames.Request(request, verb, shown))
         return call.future
 
+    def _read_activity(self) -> Activity:
+        """Return what `watch` shows."""
+        worker = self._worker
+        ending = "" if self._error is None else str(self._error)
+        messages = worker.messages.read()
+        return Activity(self.state, ending, worker.roster, worker.report(), messages)
+
     def _on_input(self, frame: frames.Input) -> None:
         self._worker.put(frame)
 
@@ -178,6 +191,15 @@ class Guest(Closing):
         if not is_expected and not waiting:
             lines = [_with_remedy(error), *getattr(error, "__notes__", ())]
             logging.getLogger("p2pkit").warning("%s", "\n".join(lines))
+
+
+def _print_joined(name: str, room: Address, protocol_class: type[Any]) -> None:
+    line = (
+        f"{name} has joined the room at {format_address(room)}, and runs "
+        f"{protocol_class.__name__}."
+    )
+    # A script's standard output is its own, and a notebook shows errors in red.
+    print(line, file=sys.stdout if ipython_shell() else sys.stderr)
 
 
 def _with_remedy(error: ClusterError) -> str:

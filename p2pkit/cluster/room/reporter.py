@@ -70,6 +70,10 @@ class Reporter:
             self._due_s = began_s + max(REPORT_S, PAUSE_FACTOR * took_s)
         return frames.Report(**changed) if changed else None
 
+    def latest(self) -> frames.Report:
+        """Return the latest reading of every part; one that failed is empty."""
+        return frames.Report(**self._reported.copy())
+
     def _may_look_differ(self) -> bool:
         before = self._look
         self._look = read_look(self._look_function, self._protocol)

@@ -1,12 +1,12 @@
 """`Room`, the lecturer's end: a cluster that admits guests."""
 
-from ipaddress import ip_address
 from typing import Any
 
 from p2pkit.cluster.cluster import Cluster, Node, NodeSelector
+from p2pkit.cluster.room.addresses import parse_listen
 from p2pkit.cluster.room.admission import require_datagram_class
 from p2pkit.cluster.room.seating import Seating
-from p2pkit.core import Address, ClusterError, parse_address
+from p2pkit.core import ClusterError
 from p2pkit.core.errors import close_on_error
 
 _REFUSED_OPTIONS = (
@@ -64,7 +64,7 @@ class Room(Cluster):
         **options: Any,
     ) -> None:
         require_datagram_class(protocol_class)
-        address = _parse_listen(listen)
+        address = parse_listen(listen)
         if refused := [name for name in _REFUSED_OPTIONS if name in options]:
             reason = (
                 "a room runs on this machine's sockets, in one process and apart from "
@@ -149,14 +149,3 @@ class Room(Cluster):
         assert self.run is not None  # raises if closed
         assert self._seating is not None
         return self._seating
-
-
-def _parse_listen(listen: str) -> Address:
-    address = parse_address(str(listen))
-    if ip_address(address[0]).is_unspecified:
-        reason = (
-            f"students cannot connect to {listen}: give this machine's address in "
-            'their network, as in listen="192.168.1.10:7070"'
-        )
-        raise ClusterError(reason)
-    return address

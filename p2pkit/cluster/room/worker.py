@@ -20,6 +20,7 @@ import msgspec
 from p2pkit.cluster.backends.population import Population, crash_error
 from p2pkit.cluster.control.calls import method_of
 from p2pkit.cluster.room import frames
+from p2pkit.cluster.room.activity import MessageLog
 from p2pkit.cluster.room.client import printable
 from p2pkit.cluster.room.driver import GuestDriver
 from p2pkit.cluster.room.reporter import Reporter
@@ -74,6 +75,7 @@ class Worker:
         self.me = Contact(0, ("", 0))
         self.roster: dict[int, tuple[str, Contact]] = {}
         self.own_calls: dict[int, OwnCall] = {}
+        self.messages = MessageLog()
         self.is_alive = False
         self._name = name
         self._protocol_class: Any = protocol_class
@@ -94,6 +96,11 @@ class Worker:
     def put(self, frame: frames.Input) -> None:
         """Queue an input."""
         self._inputs.put(frame)
+
+    def report(self) -> frames.Report | None:
+        """Return the latest reading of her node, in any thread; None if it is dead."""
+        reporter = self._reporter
+        return reporter.latest() if reporter else None
 
     def stop(self) -> str:
         """End the thread; return where her code was if it had to be interrupted."""
@@ -160,7 +167,9 @@ class Worker:
                 _log.warning("the lecturer has crashed or restarted your node")
             case frames.Deliver() | frames.Fire() | frames.Call() | frames.Granted():
                 self._run(frame)
-        return self._driver.finish() if self._population else frames.Answer()
+        answer = self._driver.finish() if self._population else frames.Answer()
+        self.messages.note(task, answer)
+        return answer
 
     def _start(self, frame: frames.Input, start: frames.Start) -> None:
         kind = self._protocol_class
