@@ -144,7 +144,10 @@ class Background:
         """Yield what timers sent like a message that had just ended at their node."""
         if self._broadcasts.informed:
             return
-        received = {(end.target, end.sent.kind): end for end in self._dead_ends}
+        # Neither list has a timer that was passed to `as_maintenance`.
+        timed = {work.node for work in (*self._others, *self._log.standing)}
+        ends = (end for end in self._dead_ends if end.target in timed)
+        received = {(end.target, end.sent.kind): end for end in ends}
         for kind in {kind for _, kind in received}:
             for message in self._log.unexplained[kind]:
                 end = received.get((message.source, kind))

@@ -84,6 +84,20 @@ def test_a_call_does_not_wait_for_the_maintenance_that_it_starts():
     assert (len(story.messages), story.notes) == (1, [])
 
 
+def test_maintenance_that_sends_the_same_class_leaves_a_count_complete():
+    class Beating(Writer):
+        def beat(self):
+            self.write()
+            as_maintenance(self.ctx.after(0.1, self.beat))
+
+    with watched(Beating, 2) as cluster:
+        cluster.run.call(1, "beat", (), {})
+        cluster[0].slow_write()
+        story = final_report(cluster).story
+
+    assert (len(story.messages), story.notes, story.is_lower_bound) == (1, [], False)
+
+
 def test_rejects_a_function_in_place_of_its_timer():
     with pytest.raises(TypeError, match=r"ctx\.after"):
         as_maintenance(print)
