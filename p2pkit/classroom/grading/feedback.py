@@ -1,4 +1,4 @@
-"""Write a student's feedback page, which explains every point and leaks no hidden case.
+"""Write a student's feedback page, which explains every point and leaks no hidden data.
 
 The page is one file without scripts or external resources. Everything that came from a
 submission is escaped, and pictures are embedded as images.
@@ -12,8 +12,14 @@ from msgspec import structs
 from p2pkit.classroom.grading.gradebook import WRITTEN, Grade
 from p2pkit.classroom.grading.results import CaseResult, CellNote, CheckResult, Result
 from p2pkit.classroom.grading.visible import VisibleRun
-from p2pkit.classroom.labs.check import Check, earned
-from p2pkit.classroom.labs.check_report import svg_of, text_html, verdict_html
+from p2pkit.classroom.labs._older_checks import may_be_older
+from p2pkit.classroom.labs.check import GENERIC_TICKET, Case, Check, earned
+from p2pkit.classroom.labs.check_report import (
+    HINT_LABEL,
+    svg_of,
+    text_html,
+    verdict_html,
+)
 from p2pkit.classroom.labs.lab import Lab
 from p2pkit.harness import Chart, Exchange, Overlay, Picture, Verdict
 from p2pkit.harness.scenarios.findings import NO_ERROR
@@ -130,11 +136,20 @@ def _result_html(
     if visible is not None:
         yield "<h2>Your notebook, run from top to bottom</h2>"
         yield from _run_html(visible, len(lab.checks))
+    shares = {
+        check.id: min(case.verdict.share for case in check.cases)
+        for check in result.checks
+        if check.cases
+    }
     for graded in (check for check in result.checks if check.group != WRITTEN):
         yield f'<h2 id="check-{escape(graded.id)}">Check {escape(graded.id)}</h2>'
         # The lab may have changed since it was graded.
-        if any(check.id == graded.id for check in lab):
-            yield from _check_html(lab[graded.id], graded)
+        if not any(check.id == graded.id for check in lab):
+            continue
+        if graded.is_skipped:
+            yield _skipped_html(lab._failed_prerequisite(lab[graded.id], shares))
+        else:
+            yield from _check_html(lab, graded)
 
 
 def _table(checks: Sequence[CheckResult], pending: Sequence[str]) -> str:
@@ -157,14 +172,19 @@ def _table(checks: Sequence[CheckResult], pending: Sequence[str]) -> str:
     return f"<table>{head}{''.join(rows)}</table>"
 
 
-def _check_html(check: Check, result: CheckResult) -> Iterator[str]:
+def _skipped_html(first: Check | None) -> str:
+    # Not the verdict's text, which the student's code could have written.
+    cause = f"check {escape(first.id)}" if first else "an earlier check"
+    return f"<p>No points: this check builds on {cause}, which earned nothing.</p>"
+
+
+def _check_html(lab: Lab, result: CheckResult) -> Iterator[str]:
+    check = lab[result.id]
     for case in result.cases:
-        if case.hidden and result.is_skipped:
-            # Not the verdict's text, which the student's code could have written.
-            needs = escape(" and ".join(check.needs))
-            yield f"<p>No points: this check counts only with points in {needs}.</p>"
+        if case.hidden and case.verdict.passed:
+            yield "<p>Hidden case: passed.</p>"
         elif case.hidden:
-            yield _hidden_html(case)
+            yield _hidden_html(case, _other_settings(lab, check, case))
         else:
             points = round(result.points * case.verdict.share, 2)
             yield verdict_html(check, _limit_pictures(case.verdict), points)
@@ -176,22 +196,52 @@ def _check_html(check: Check, result: CheckResult) -> Iterator[str]:
         )
 
 
-def _hidden_html(case: CaseResult) -> str:
-    """Describe which properties failed in a hidden case, without revealing the case.
+def _other_settings(lab: Lab, check: Check, hidden: CaseResult) -> list[str]:
+    """Describe the settings in which a hidden case differs from the visible one.
 
-    No output of the student's code is shown either: an error or a return value could
-    leak the seed and the sizes to a student who resubmits.
+    Only numbers of our own labs are shown: any other value may be a case's data.
+    """
+    visible = _settings(lab.case(check.id, GENERIC_TICKET))
+    # The hidden ticket decides only the seed.
+    others = _settings(lab.case(check.id, GENERIC_TICKET, "", hidden.given))
+    descriptions = []
+    for name, value in others.items():
+        usual = visible.get(name)
+        if value == usual or name == "seed":
+            continue
+        text = f"`{name}`"
+        if isinstance(value, int | float) and not may_be_older(check):
+            text += f" = {value}" + ("" if usual is None else f" instead of {usual}")
+        descriptions.append(text)
+    return descriptions
+
+
+def _settings(case: Case) -> dict[str, object]:
+    return {**structs.asdict(case.parameters), **case.given}
+
+
+def _hidden_html(case: CaseResult, other_settings: Sequence[str]) -> str:
+    """Describe which properties failed in a hidden case, without its seed and data.
+
+    No output of the student's code is shown: an error or a return value could leak
+    them to a student who resubmits.
     """
     verdict = case.verdict
-    sizes = ", ".join(sorted(case.given))
-    how = "with another seed" + (sizes and f" and other values ({escape(sizes)})")
-    parts = [f"<p>Hidden case, {how}: {verdict.share:.0%} passed.</p>"]
+    parts = [f"<p>Hidden case: {verdict.share:.0%} passed."]
+    if other_settings:
+        parts.append(
+            "It had another seed, and these settings differed from the visible case: "
+            f"{text_html(', '.join(other_settings))}. If only this case failed, does "
+            "your code assume a fixed value for one of them?</p>"
+        )
+    else:
+        parts.append("It had the settings of the visible case, and another seed.</p>")
     if verdict.stopped:
         parts.append("<p>Your code raised an error or was stopped in this case.</p>")
     for failure in (finding for finding in verdict.findings if not finding.holds):
         # The hint of an error is a traceback, which could leak the case.
         hint = "" if failure.expected == NO_ERROR else failure.hint
-        hint = hint and f"<br><small>try: {text_html(hint)}</small>"
+        hint = hint and f"<br><small>{HINT_LABEL}: {text_html(hint)}</small>"
         claim = text_html(failure.claim)
         parts.append(f"<p>&#10007; {failure.share:.0%} met: {claim}{hint}</p>")
     return "\n".join(parts)

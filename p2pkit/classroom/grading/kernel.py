@@ -40,7 +40,7 @@ class KernelLoader:
         print(reply.printed, end="")  # noqa: T201
         errors = "; ".join([*syntax_errors, *reply.load_errors])
         notes = [*_outdated_notes(check, code)]
-        if errors and reply.verdict.share < 1:
+        if errors and reply.verdict.share < 1 and not first:
             notes.append(f"when the check loaded your cells, {errors}")
         self.note = "; ".join(notes)
         return reply.verdict
@@ -50,8 +50,8 @@ class KernelLoader:
     ) -> Check | None:
         """Return a prerequisite that earns nothing; unchanged code runs once."""
         for first in (self.lab[need] for need in check.needs):
-            if self._unmet_prerequisite(first, code, ticket):
-                return first
+            if earlier := self._unmet_prerequisite(first, code, ticket):
+                return earlier
             cells, share = self._last.get(first.id, (None, 0.0))
             if cells != _cells_for(first, code):
                 case = self.lab.case(first.id, ticket)

@@ -247,7 +247,9 @@ def near(subject: Subject, case: Case, name: str, truth: float, what: str) -> Ve
         answer is not None and abs(answer - truth) <= HALF_PERCENT + ROUNDING,
         "a share between 0 and 1, within 0.005",
         _format_answer(answer),
-        "is it a share, such as 0.25, and not 25?",
+        "is it a share, such as 0.25, and not 25?"
+        if answer is not None and answer > 1
+        else "repeat the run with `lab.run()`, and count in its journal",
     )
     return Verdict((finding,), case["seed"])
 
@@ -271,16 +273,19 @@ def together(
 
 
 def answer_finding(
-    subject: Subject, name: str, truth: float, room: float, what: str
+    subject: Subject, name: str, truth: float, room: float, what: str, hint: str = ""
 ) -> Finding:
-    """Grade one of several numeric answers: it must be within `room` of `truth`."""
+    """Grade one of several numeric answers: it must be within `room` of `truth`.
+
+    Pass a `hint` if the answer does not come from the student's own run.
+    """
     answer = number_of(subject, name)
     return ask(
         f"{name}: {what}",
         answer is not None and abs(answer - truth) <= room + ROUNDING,
-        "the value from your own run",
+        "the value that the question asks for",
         _format_answer(answer),
-        "repeat the run with `lab.run()`, and read its events and its journal",
+        hint or "read the question again; if it is about your run, use `lab.run()`",
     )
 
 

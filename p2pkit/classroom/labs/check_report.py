@@ -13,6 +13,7 @@ from p2pkit.classroom.labs.check import Check
 from p2pkit.core import LabError
 from p2pkit.core.libraries import load
 from p2pkit.harness import Chart, Exchange, Finding, Overlay, Picture, Verdict
+from p2pkit.harness.scenarios.findings import NO_ERROR
 from p2pkit.observe.frames import MessageTransit
 
 MAX_MEASURED_CHARS = 60
@@ -29,6 +30,9 @@ MARKS = {"yes": "&#10003;", "part": "&#9681;", "no": "&#10007;"}
 
 OUTCOMES = {"yes": "met", "part": "partly met", "no": "not met"}
 """The words before a requirement, which alone would read as a statement of fact."""
+
+HINT_LABEL = "possible cause or fix"
+"""The words before a hint, since several mistakes can lead to one measurement."""
 
 COLORS = {"yes": "#1a8f5a", "part": "#b87900", "no": "#d9402a"}
 """Passed, partly passed and failed; legible on light and dark backgrounds."""
@@ -197,14 +201,16 @@ def _mark(finding: Finding) -> str:
 
 
 def _details(finding: Finding) -> Iterator[tuple[str, str]]:
-    if finding.expected and not finding.holds:
-        yield "expected", finding.expected
+    """Yield what was observed first, and what the check can only suspect last."""
     if finding.measured and not (
         finding.holds and len(finding.measured) > MAX_MEASURED_CHARS
     ):
         yield "measured", finding.measured
+    if finding.expected and not finding.holds:
+        yield "expected", finding.expected
     if finding.hint and not finding.holds:
-        yield "try", finding.hint
+        is_traceback = finding.expected == NO_ERROR
+        yield "your lines" if is_traceback else HINT_LABEL, finding.hint
 
 
 def _details_html(title: str, lines: list[str]) -> str:

@@ -200,6 +200,8 @@ class Lab:
         check = self[check_id]
         for first_id in check.needs:
             verdict = self.examine(first_id, subject, self.case(first_id, case._ticket))
+            if verdict.stopped.endswith(SKIPPED_SUFFIX):
+                return Verdict(seed=case.seed, stopped=verdict.stopped)
             if verdict.share == 0 and CALL_MONITOR.ended:
                 return verdict  # report an infinite loop immediately
             if verdict.share == 0:
@@ -210,9 +212,16 @@ class Lab:
         self, check: Check, shares: Mapping[str, float], seed: int
     ) -> Verdict | None:
         """Return the verdict of a check if a prerequisite has earned a share of 0."""
-        for first_id in check.needs:
-            if shares.get(first_id) == 0:
-                return skip_verdict(self[first_id], seed)
+        first = self._failed_prerequisite(check, shares)
+        return skip_verdict(first, seed) if first else None
+
+    def _failed_prerequisite(
+        self, check: Check, shares: Mapping[str, float]
+    ) -> Check | None:
+        """Return the prerequisite that itself failed, and not one that it held up."""
+        for first in (self[need] for need in check.needs):
+            if shares.get(first.id) == 0:
+                return self._failed_prerequisite(first, shares) or first
         return None
 
 

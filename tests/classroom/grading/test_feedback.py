@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+import re
+from dataclasses import replace
+
 import pytest
 
 from p2pkit.classroom.grading.feedback import MAX_PICTURES, feedback_html, summary
 from p2pkit.classroom.grading.gradebook import Entry, Grade
 from p2pkit.classroom.grading.results import CaseResult, CheckResult, Record, Result
-from p2pkit.classroom.labs.lab import find, skip_verdict
+from p2pkit.classroom.labs.check import Check
+from p2pkit.classroom.labs.lab import Lab, find, skip_verdict
 from p2pkit.harness import Chart, Curve, Finding, Verdict, apart
 from p2pkit.harness.scenarios.student_errors import StudentError
 
@@ -15,6 +19,8 @@ pytestmark = pytest.mark.usefixtures("one_processor")
 
 
 SECRET = "seed 8461"
+PASSED = Verdict((Finding("it gives", 1.0),))
+FAILED = Verdict((Finding("it rewards", 0.0, "three", "two", "rank them"),))
 
 
 def fail() -> Finding:
@@ -37,7 +43,69 @@ def test_student_output_from_hidden_cases_is_not_shown() -> None:
     assert claim in page
     assert "ask the journal" in page
     assert "8461" not in page
-    assert "120" not in page
+    assert "120 stations" not in page
+
+
+def text_on(lab: Lab, *checks: CheckResult) -> str:
+    """Return the text of a feedback page's part on the last check."""
+    page = feedback_html(lab, Result("ada", lab.slug, "", 0, 0, checks))
+    return re.sub("<[^>]+>", "", page.partition(f'id="check-{checks[-1].id}"')[2])
+
+
+def graded(check_id: str, visible: Verdict, hidden: Verdict, **given) -> CheckResult:
+    cases = CaseResult(False, 1, {}, visible), CaseResult(True, 8461, given, hidden)
+    return CheckResult(check_id, "", "correctness", 9.0, 0.0, cases)
+
+
+def test_names_the_settings_of_a_failed_hidden_case_but_not_its_data() -> None:
+    lab = find("lab8_swarm")
+
+    text = text_on(lab, graded("3.1", PASSED, FAILED, word="sesame", tries=7))
+
+    assert "slots = 4 instead of 3" in text
+    assert "tries = 7" in text
+    assert "word" in text
+    assert "sesame" not in text
+    assert "8461" not in text
+    assert "seed =" not in text
+
+
+def test_hidden_values_of_a_teachers_lab_stay_hidden() -> None:
+    own = Check("1.1", "it counts", 9, "one peer", fail, {"key": 3, "runs": 2})
+    lab = replace(find("lab8_swarm"), checks=(own,))
+
+    text = text_on(lab, graded("1.1", PASSED, FAILED, key=5577, runs=2))
+
+    assert "key" in text
+    assert "5577" not in text
+    assert "runs" not in text
+
+
+def test_check_without_its_prerequisite_names_only_the_one_that_failed() -> None:
+    first = Check("1.1", "Taker takes", 9, "one peer", fail)
+    second = Check("1.2", "Picker picks", 9, "one peer", fail, needs=("1.1",))
+    third = Check("1.3", "Trader trades", 9, "one peer", fail, needs=("1.2",))
+    lab = replace(find("lab8_swarm"), checks=(first, second, third))
+    skipped = lab._skipped(third, {"1.1": 0, "1.2": 0}, 0)
+    partly = Verdict((*PASSED.findings, *FAILED.findings))
+
+    text = text_on(
+        lab,
+        graded("1.1", PASSED, FAILED),
+        graded("1.2", PASSED, skipped),
+        graded("1.3", partly, skipped),
+    )
+
+    assert "check 1.1 comes first" in skipped.stopped
+    assert text.strip().splitlines()[1:] == [
+        "No points: this check builds on check 1.1, which earned nothing."
+    ]
+
+
+def test_failure_begins_with_the_measurement() -> None:
+    text = text_on(find("lab8_swarm"), graded("3.1", FAILED, FAILED))
+
+    assert "measured: twoexpected: threepossible cause or fix: rank them" in text
 
 
 @pytest.mark.slow
