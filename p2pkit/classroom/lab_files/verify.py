@@ -109,6 +109,7 @@ class TrialResult:
     problems: tuple[str, ...]
     summary: str = ""  # the result, if it is not a number of points
     _notes: tuple[str, ...] = ()  # advice for the teacher that fails no trial
+    _fails_visibly: bool = False  # whether a check loses points in the notebook too
 
 
 def trials_of(
@@ -250,15 +251,17 @@ def _run_unguarded(trial: Trial) -> TrialResult:
     points = {check.id: check.points for check in lab}
     findings: dict[str, list[str]] = {}
     shares: dict[str, float] = {}
+    fails_visibly = False
     for check in lab:
         case = lab.case(check.id, ticket_of(trial.student, ""))
         doubt = ""
         if (verdict := lab._skipped(check, shares, case.seed)) is None:
             if check not in affected:
                 continue
-            case, verdict, doubt = _weakest(
-                lab, check, load, trial.student, hidden[check.id]
-            )
+            results = _examine_cases(lab, check, load, trial.student, hidden[check.id])
+            case, verdict, doubt = min(results, key=lambda result: result[1].share)
+            _, visible, _ = results[0]
+            fails_visibly |= visible.share < 1
         shares[check.id] = verdict.share
         points[check.id] = earned(check.points, verdict)
         _, *lines = CheckReport(check, verdict, points[check.id]).lines()
@@ -267,7 +270,7 @@ def _run_unguarded(trial: Trial) -> TrialResult:
         if doubt:
             findings[check.id].append(f"  {doubt}")
     problems += _compare_points(lab, points, should_lose, findings)
-    result = TrialResult(trial, points, tuple(problems))
+    result = TrialResult(trial, points, tuple(problems), _fails_visibly=fails_visibly)
     if trial.what == SOLUTION and not trial.student and not problems:
         return replace(result, _notes=tuple(_notes_on_parameters(source, lab)))
     return result
@@ -387,18 +390,18 @@ def points_of(
     lab: Lab, check: Check, subject: Subject, student: str, hidden: list[HiddenCase]
 ) -> float:
     """Return the points of all cases of a check, whatever its prerequisites."""
-    _, verdict, _ = _weakest(lab, check, lambda _: subject, student, hidden)
-    return earned(check.points, verdict)
+    results = _examine_cases(lab, check, lambda _: subject, student, hidden)
+    return earned(check.points, *(verdict for _, verdict, _ in results))
 
 
-def _weakest(
+def _examine_cases(
     lab: Lab,
     check: Check,
     load: Callable[[Check], Subject],
     student: str,
     hidden: list[HiddenCase],
-) -> tuple[Case, Verdict, str]:
-    """Return the case that decides a check's points, with its verdict."""
+) -> list[tuple[Case, Verdict, str]]:
+    """Return each case with its verdict and doubt, up to one that earns nothing."""
     results = []
     with watched():
         for case in _cases(lab, check, student, hidden):
@@ -406,7 +409,7 @@ def _weakest(
             results.append((case, verdict, doubt))
             if verdict.share == 0:
                 break
-    return min(results, key=lambda result: result[1].share)
+    return results
 
 
 def _cases(

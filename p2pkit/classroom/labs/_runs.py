@@ -9,15 +9,23 @@ from msgspec import structs
 
 from p2pkit import harness
 from p2pkit.classroom.labs.check import Case, Judge
+from p2pkit.core import Settings
 from p2pkit.harness import Finding, Picture, Rate, Run, Scenario, Subject, Verdict
 from p2pkit.harness.scenarios.runner import StopCondition
 
 T = TypeVar("T")
+S = TypeVar("S", bound=Settings)
 
 
 def resized(case: Case, nodes: int) -> Case:
     """Return the same case with another number of nodes."""
     return replace(case, given={**case.given, "nodes": nodes})
+
+
+def configured(config: S, case: Case) -> S:
+    """Return node settings with those that a case gives, such as a second timeout."""
+    names = case.given.keys() & config.__struct_fields__
+    return structs.replace(config, **{name: case[name] for name in names})
 
 
 def also_visible(what: str, **given: Any) -> Callable[[Judge], Judge]:

@@ -16,6 +16,7 @@ from p2pkit.classroom.lab_files.verify import (
     EXTREMES,
     STUB,
     Trial,
+    TrialResult,
     run_trial,
     trials_of,
     verify,
@@ -50,6 +51,19 @@ MISTAKES = {
     "lab12_break_it": "always_writes_back",
 }
 """One wrong answer per lab; together they fail every kind of check."""
+
+PREDICTABLE_LABS = COURSE.slugs[:7]
+
+
+def green_mistakes(proofs: list[TrialResult]) -> list[str]:
+    """Return the wrong answers that lose points although their notebook is green."""
+    return [
+        str(proof.trial)
+        for proof in proofs
+        if proof.trial.slug in PREDICTABLE_LABS
+        and not proof._fails_visibly
+        and any(proof.points.get(x.id, 100) < x.points for x in find(proof.trial.slug))
+    ]
 
 
 @pytest.mark.slow
@@ -92,6 +106,7 @@ def test_each_kind_of_mistake_loses_the_declared_points() -> None:
     ]
     assert {str(one.trial): one.problems for one in proofs if one.problems} == {}
     assert {check.kind for check in lost} == set(GROUPS)
+    assert green_mistakes(proofs) == []
 
 
 @pytest.mark.thorough
@@ -102,6 +117,7 @@ def test_solutions_stub_and_all_mistakes_are_graded_correctly(slug: str) -> None
 
     assert len(proofs) >= 10
     assert {str(one.trial): one.problems for one in proofs if one.problems} == {}
+    assert green_mistakes(proofs) == []
 
 
 @pytest.mark.parametrize("slug", COURSE.slugs)
