@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
-from itertools import islice
 from math import hypot, inf
 from typing import TYPE_CHECKING, Any, NamedTuple
 
@@ -43,9 +42,6 @@ MAX_EDGES = 3000
 
 MAX_FAINT_EDGES = 600
 """Maximum edges of the dense kinds in a still, which a notebook has to store."""
-
-MAX_LINKS = 30_000
-"""Maximum directed edges that are exported; a browser takes seconds to draw these."""
 
 FAINT_LABEL = "link"
 
@@ -165,7 +161,8 @@ class Picture(NamedTuple):
     has_trails: bool = True
     hop_legend: tuple[Swatch, ...] = ()
     links: tuple[tuple[str, str], ...] = ()
-    link_count: int = 0  # more than `links` if those were cut
+    link_count: int = 0  # more than `links` if a scene has only the nodes' degrees
+    step_count: int = 0  # more than `path` if that leaves out some hops
 
     @property
     def has_keys(self) -> bool:
@@ -235,6 +232,7 @@ def picture(
         hop_legend=path_legend(hops, lines),
         links=links,
         link_count=link_count,
+        step_count=len(hops),
     )
     if key is not None and target is not None and not drawn.has_keys:
         cross = Swatch("cross", KEY_COLOR, f"key {short(key, id_bits(graph))}")
@@ -268,17 +266,16 @@ def _drawn_edges(
 def _links(
     graph: Overlay, kinds: Sequence[str] | None
 ) -> tuple[tuple[tuple[str, str], ...], int]:
-    """Return up to `MAX_LINKS` edges of these kinds, and how many there are."""
+    """Return the known edges of these kinds, and how many there are."""
     if kinds is not None:
         edges = graph.edges.data("kinds", default=("",))
         chosen = [(a, b) for a, b, has in edges if any(kind in has for kind in kinds)]
-        return tuple(_sample_evenly(chosen, MAX_LINKS)), len(chosen)
-    count = graph.number_of_edges()
-    stride = max(1, -(-count // MAX_LINKS))
+        return tuple(chosen), len(chosen)
+    links = tuple(graph.edges)
     # A live scene has only the degrees of a large complete graph.
     degrees = graph.nodes.data("quantities", default={})
     stated = int(sum(quantities.get("degree", 0) for _, quantities in degrees))
-    return tuple(islice(graph.edges, 0, None, stride)), count or stated
+    return links, len(links) or stated
 
 
 def _faint_links(

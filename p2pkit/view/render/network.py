@@ -1,12 +1,14 @@
 """Conversion of pictures to pyvis networks, from which pages and live views open."""
 
-from collections.abc import Mapping
+import logging
+from collections.abc import Mapping, Sequence
 from importlib.util import find_spec
-from math import cos, sin, tau
-from typing import Any
+from math import ceil, cos, sin, tau
+from typing import Any, TypeVar
 
 from p2pkit.core import short
 from p2pkit.observe.frames import Scene
+from p2pkit.scenes.story import Story
 from p2pkit.view.model.layout import Position
 from p2pkit.view.model.picture import (
     ATTACKER_COLOR,
@@ -38,8 +40,76 @@ FAINT_COLOR = "rgba(120,130,145,{:.2f})"
 ROUTE_PREFIX = "step-"
 """What the ids of a route's edges begin with."""
 
+MAX_PAGE_LINKS = 30_000
+"""Maximum directed links on a page; a browser takes seconds to draw these."""
 
-def network_of(picture: Picture, sentence: str = "") -> Any:
+Link = TypeVar("Link")
+
+
+def whole_network(picture: Picture, sentence: str, story: Story | None) -> Any:
+    """Return a network with every link and every message of the story's route.
+
+    The messages that the picture leaves out are hidden edges. What is not known cannot
+    be included, and is logged as a warning.
+    """
+    undrawn = _undrawn_lines(picture, story) if story else []
+    for gap in _gaps(picture, story, len(picture.path) + len(undrawn)):
+        logging.getLogger("p2pkit").warning("the pyvis network %s", gap)
+    return network_of(picture, sentence, undrawn)
+
+
+def _undrawn_lines(picture: Picture, story: Story) -> list[Line]:
+    names = {dot.name for dot in picture.dots}
+    drawn = {line.number for line in picture.path}
+    return [
+        Line(
+            message.source,
+            message.target,
+            ROLE_COLORS[message.role],
+            width=1.0,
+            dashed=message.role == "lost",
+            number=message.number,
+            title=f"{message.number}: {message.source} to {message.target}",
+            label="",
+        )
+        for message in story.forward
+        if message.number not in drawn and {message.source, message.target} <= names
+    ]
+
+
+def _gaps(picture: Picture, story: Story | None, steps: int) -> list[str]:
+    """Return what a network with this many route edges lacks, and where to find it."""
+    gaps = []
+    if len(picture.links) < picture.link_count:
+        gaps.append(
+            f"has only {len(picture.links):,} of {picture.link_count:,} links; "
+            "cluster.graph() has all of them"
+        )
+    sent = len(story.forward) if story and story.forward else picture.step_count
+    if steps < sent:
+        gaps.append(
+            f"has only {steps:,} of the route's {sent:,} messages; "
+            "cluster.trace has the others"
+        )
+    if story and story.is_lower_bound:
+        gaps.append("may lack messages of the route, since not all could be followed")
+    return gaps
+
+
+def link_id(source: str, target: str) -> str:
+    """Return the id of the edge for one direction of a link."""
+    return f"{source}\n{target}"
+
+
+def thinned(links: Sequence[Link]) -> Sequence[Link]:
+    """Return up to `MAX_PAGE_LINKS` links, spread evenly over the nodes."""
+    stride = max(1, ceil(len(links) / MAX_PAGE_LINKS))
+    return links[::stride]
+
+
+def network_of(
+    picture: Picture, sentence: str = "", hidden: Sequence[Line] = ()
+) -> Any:
     """Return a picture as a `pyvis.network.Network`, with its nodes in place."""
     from p2pkit.view.render.offline_network import OfflineNetwork
 
@@ -49,12 +119,14 @@ def network_of(picture: Picture, sentence: str = "") -> Any:
     network.explain(sentence, _legend(picture), _caption(picture))
     for node in _nodes(picture):
         network.add_node(node.pop("id"), **node)
-    network.edges += _edges(picture)  # `add_edge` searches all nodes for each edge
+    # `add_edge` searches all nodes for each edge.
+    network.edges += _edges(picture, hidden)
     return network
 
 
 def vis_model(picture: Picture, sentence: str = "") -> dict[str, Any]:
     """Return nodes, edges, options, legend and caption as plain data."""
+    picture = picture._replace(links=tuple(thinned(picture.links)))
     if find_spec("pyvis"):
         nodes, edges, *_ = network_of(picture).get_network_data()
     else:  # in the playground
@@ -86,10 +158,9 @@ def _caption(picture: Picture) -> str:
     """Return the picture's caption, corrected for what the page leaves out."""
     parts = picture.caption.split("; ")
     kept = [part for part in parts if not part.endswith(("them are drawn", "is drawn"))]
-    if len(picture.links) < picture.link_count:
-        cut = (
-            f"only {len(picture.links):,} of {picture.link_count:,} edges are included"
-        )
+    included = len(thinned(picture.links))
+    if included < picture.link_count:
+        cut = f"only {included:,} of {picture.link_count:,} edges are included"
         kept.insert(1, cut)
     return "; ".join(kept)
 
@@ -114,7 +185,7 @@ def _bent_to_circle(row: list[NodeMarker]) -> list[NodeMarker]:
     ]
 
 
-def _edges(picture: Picture) -> list[dict[str, Any]]:
+def _edges(picture: Picture, hidden: Sequence[Line] = ()) -> list[dict[str, Any]]:
     groups = (group for group in picture.edge_groups if group.kind == POISONED_LABEL)
     poisoned = {pair for group in groups for pair in group.pairs}
     faint = FAINT_COLOR.format(
@@ -123,13 +194,16 @@ def _edges(picture: Picture) -> list[dict[str, Any]]:
     edges = []
     for a, b in picture.links:
         color = ATTACKER_COLOR if (min(a, b), max(a, b)) in poisoned else faint
-        edges.append({"id": f"{a}\n{b}", "from": a, "to": b, "color": color})
+        edges.append({"id": link_id(a, b), "from": a, "to": b, "color": color})
     is_numbered = len(picture.path) <= MAX_NUMBERED_HOPS
-    # A line has the number of its message, and replies and repeats are not drawn.
-    route = sorted(picture.path, key=lambda line: line.number)
+    # A line has the number of its message, and replies are no part of the route.
+    route = sorted([*picture.path, *hidden], key=lambda line: line.number)
+    hidden_numbers = {line.number for line in hidden}
     for step, line in enumerate(route, start=1):
-        edge_id = f"{ROUTE_PREFIX}{step}"
-        edges.append({"id": edge_id, **_step_options(line, is_numbered)})
+        edge = {"id": f"{ROUTE_PREFIX}{step}", **_step_options(line, is_numbered)}
+        if line.number in hidden_numbers:
+            edge["hidden"] = True
+        edges.append(edge)
     return edges
 
 

@@ -42,7 +42,7 @@ from p2pkit.view.model.route import (
     with_route,
     with_sides,
 )
-from p2pkit.view.render.network import network_of, vis_model
+from p2pkit.view.render.network import vis_model, whole_network
 from p2pkit.view.render.operation.figure import (
     Figure,
     count_members,
@@ -181,6 +181,7 @@ def _draw(
     kinds = (kind for *_, kind in graph.edges.data("kind"))
     hints = chain([call.description.layout], kinds)
     shown._figure = call.figure or draw_figure(story, graph, hints, drawn.layout, scene)
+    shown._story = story
     shown._sentence = f"{story.sentence} {call.since}".strip()
     return shown
 
@@ -272,6 +273,7 @@ class Still(Drawn):
     def __init__(self, picture: Picture) -> None:
         self.picture = picture
         self._figure: Figure | None = None  # of the operation on it
+        self._story: Story | None = None
         self._sentence = ""
 
     def _add_line(self, line: str) -> None:
@@ -290,10 +292,12 @@ class Still(Drawn):
         """Return the overlay and the route as a new `pyvis.network.Network`.
 
         It has every node, and an edge for each direction of each link. The route's
-        edges have the ids ``step-1``, ``step-2`` and so on, and are no neighbors. The
-        network's ``write_html`` and ``show`` write one file that works offline.
+        messages are the edges ``step-1``, ``step-2`` and so on, which are no neighbors.
+        Those that the picture leaves out, such as repeats, are ``hidden``. If links or
+        messages are missing, a warning is logged. The network's ``write_html`` and
+        ``show`` write one file that works offline.
         """
-        return network_of(self.picture, self._sentence)
+        return whole_network(self.picture, self._sentence, self._story)
 
     @property
     def _caption(self) -> str:

@@ -1,11 +1,14 @@
 """An overlay in other libraries' hands: pyvis, and networkx's file formats."""
 
+from itertools import permutations
+
 import networkx as nx
 import pytest
 from pyvis.network import Network
 
 from p2pkit import Cluster, still, watch
-from p2pkit.core import LocalProtocolError
+from p2pkit.core import LocalProtocolError, Message, MsgpackCodec, Protocol
+from p2pkit.observe.paths import Hop
 from p2pkit.protocols import Chord
 from p2pkit.textbook import Flooding, Kademlia
 
@@ -64,9 +67,66 @@ def test_pyvis_has_the_links_of_any_graph(seed):
 def test_a_page_says_that_it_lacks_edges():
     graph = nx.relabel_nodes(nx.complete_graph(200, nx.DiGraph), str)
 
-    page = still(graph, layout="circle").to_pyvis().generate_html()
+    network = still(graph, layout="circle").to_pyvis()
+    network.add_edge("0", "1", title="my own edge")
+    page = network.generate_html()
 
     assert "only 19,900 of 39,800 edges are included" in page
+    assert page.count('"from":') == 19_901
+    assert "my own edge" in page
+    assert network.get_adj_list() == {name: set(graph[name]) for name in graph}
+
+
+class Vote(Message, frozen=True):
+    pass
+
+
+class Voter(Protocol):
+    codec = MsgpackCodec(Vote)
+    has_voted = False
+
+    def vote(self):
+        if not self.has_voted:
+            self.has_voted = True
+            for peer in self.contacts:
+                self.ctx.send(peer, Vote())
+
+    def receive(self, sender, message):
+        self.vote()
+
+
+@pytest.mark.parametrize("nodes", [12, 47])
+def test_pyvis_has_every_message_and_its_page_those_of_the_picture(nodes, caplog):
+    cluster = Cluster(Voter, nodes, carrier="virtual", seed=1).wait_ready()
+    with cluster, watch(cluster, where="still") as view:
+        cluster[0].vote()
+        cluster.advance(2)
+        shown = view.still()
+        names = [node.name for node in cluster]
+    network = shown.to_pyvis()
+
+    route = [edge for edge in network.edges if edge["id"].startswith("step-")]
+    ends = sorted((edge["from"], edge["to"]) for edge in route)
+    assert ends == sorted(permutations(names, 2))
+    assert network.generate_html().count('"step-') == len(shown.picture.path)
+    assert caplog.messages == []
+
+
+def test_pyvis_warns_of_messages_that_it_lacks(overlay, caplog):
+    hops = [Hop(i, 0.0, "n04", "n03", "Ping", True, i + 1) for i in range(2001)]
+
+    still(overlay, hops, layout="circle").to_pyvis()
+
+    assert "only 2,000 of the route's 2,001 messages" in caplog.text
+
+
+def test_pyvis_warns_of_links_that_a_scene_has_only_counted(caplog):
+    graph = nx.DiGraph()
+    graph.add_nodes_from("abc", quantities={"degree": 2})
+
+    still(graph).to_pyvis()
+
+    assert "only 0 of 6 links" in caplog.text
 
 
 def test_resources_from_another_host_are_refused(overlay):
