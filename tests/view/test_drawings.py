@@ -181,7 +181,11 @@ def test_kademlia_scene_shows_buckets_that_tile_the_id_space_and_a_long_lookup()
         assert all(sum(x[0] <= at < x[1] for at in known) <= 2 for x in ranges)
     (viewer,) = (look for look in scene.looks.values() if look.is_viewer)
     assert len(viewer.trails) >= 2
-    assert "bucket 0" in still(scene, layout="id-tree").svg()
+    own_id = int(viewer.at * 2**160)
+    for first, last, label, _ in viewer.ranges[:-1]:
+        distance = own_id ^ int((first + last) / 2 * 2**160)
+        assert label == f"bucket {distance.bit_length() - 1}"
+    assert "bucket 159" in still(scene, layout="id-tree").svg()
 
 
 @pytest.mark.parametrize("limit", [2, 64])

@@ -31,7 +31,8 @@ def buckets(node: NodeSnapshot, others: Iterable[int], ax: Axes | None = None) -
 
     Each row is a bucket, the farthest on top; the x axis is the id space from 0 to 1. A
     dot is an existing node, dark if the bucket holds it. `node` is a Kademlia node from
-    ``cluster.snapshot(details=True)``; `others` are the ids of all nodes.
+    ``cluster.snapshot(details=True)``; `others` are the ids of all nodes. As in the
+    paper, bucket i covers the distances from ``2**i`` up to ``2**(i + 1)``.
     """
     details = node.details or {}
     space = 2 ** int(details["id_bits"])
@@ -59,7 +60,7 @@ def buckets(node: NodeSnapshot, others: Iterable[int], ax: Axes | None = None) -
         ax.annotate(label, (1.02, number), va="center", fontsize=9)
     ax.axvline(node.id / space, color="#cc3311", linewidth=1.5, zorder=0)
     ax.set_ylim(len(rows) - 0.4, -0.9)
-    ax.set_yticks(range(len(rows)), [f"bucket {i}" for i in range(len(rows))])
+    ax.set_yticks(range(len(rows)), [_bucket_label(row, node.id) for row in rows])
     ax.set_xlim(0, 1.24)
     ax.set_xticks([0, 0.25, 0.5, 0.75, 1], ["0", "¼", "½", "¾", "1"])
     ax.set_xlabel("place in the id space, as a fraction of it")
@@ -68,6 +69,14 @@ def buckets(node: NodeSnapshot, others: Iterable[int], ax: Axes | None = None) -
     ax.spines[["top", "right", "left"]].set_visible(False)
     ax.tick_params(left=False)
     return ax
+
+
+def _bucket_label(bucket: Mapping[str, int], own_id: int) -> str:
+    bits = (bucket["high"] - bucket["low"]).bit_length() - 1
+    if not bucket["low"] <= own_id < bucket["high"]:
+        return f"bucket {bits}"
+    # The range around the node's own id stands for all nearer buckets.
+    return {0: "own id", 1: "bucket 0"}.get(bits, f"buckets 0-{bits - 1}")
 
 
 def timeline(

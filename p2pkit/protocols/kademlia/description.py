@@ -67,8 +67,17 @@ def _options(nodes: int) -> dict[str, int]:
     return {"k": 2, "alpha": 1} if nodes <= MAX_SMALL_NODES else {}
 
 
+def _paper_number(shared_bits: int, is_last: bool) -> str:
+    """Return the i of a bucket that covers the distances from 2**i to 2**(i + 1).
+
+    The last bucket of a table stands for all nearer ones too.
+    """
+    number = 159 - shared_bits
+    return f"0-{number}" if is_last else str(number)
+
+
 def _look(node: Kademlia) -> Look:
-    """Draw bucket i as the subtree of the ids that share exactly i bits with ours."""
+    """Draw each bucket as a subtree, with the number that the paper gives it."""
     table = node.peers.table
     ranges = []
     for index in range(len(table.buckets)):
@@ -76,7 +85,8 @@ def _look(node: Kademlia) -> Look:
         bits = index if is_last else index + 1
         prefix = (table.own >> (160 - bits)) ^ (not is_last)
         ends = prefix / 2**bits, (prefix + 1) / 2**bits
-        ranges.append(Range(*ends, f"bucket {index}"))
+        noun = "buckets" if is_last else "bucket"
+        ranges.append(Range(*ends, f"{noun} {_paper_number(index, is_last)}"))
     return Look(ranges=ranges, data=recent_keys(node.storage.items))
 
 
@@ -85,12 +95,14 @@ def _tables(node: Kademlia) -> Iterator[PanelTable]:
     rows = (
         (
             f"{index} or more" if bucket is buckets[-1] else index,
+            _paper_number(index, bucket is buckets[-1]),
             [Peer(node_id) for node_id in bucket.entries],
             len(bucket.replacements),
         )
         for index, bucket in enumerate(buckets)
     )
-    yield PanelTable("k-buckets", ("shared bits", "contacts", "replacements"), rows)
+    columns = "shared bits", "i", "contacts", "replacements"
+    yield PanelTable("k-buckets", columns, rows)
     items = ((Id(key), held.item.value) for key, held in node.storage.items.items())
     yield PanelTable("Stored values", ("key", "value"), items)
 

@@ -35,7 +35,9 @@ def test_bucket_labels_show_known_and_total_nodes():
     ax = figures.buckets(node, [1, 3, 8, 9, 15])
 
     assert texts(ax) == ["holds 2 of 3, full", "holds 1 of 1", "n00 is here"]
-    assert [one.get_text() for one in ax.get_yticklabels()] == ["bucket 0", "bucket 1"]
+    # From id 1, the ids 8 to 15 are at the distances from 2**3 up to 2**4.
+    labels = [label.get_text() for label in ax.get_yticklabels()]
+    assert labels == ["bucket 3", "buckets 0-2"]
 
 
 def test_timeline_names_each_peer_with_its_hop_and_distance(lookup):

@@ -49,7 +49,7 @@ def test_tree_colors_exactly_the_nodes_that_the_viewer_knows(kademlia):
     colored = {dot.name for dot in shown.picture.dots if dot.fill != HUES["gray"]}
     assert colored == {"n05", *kademlia.graph()["n05"]}
     assert len(colored) < 16
-    assert "bucket 0" in texts(shown)
+    assert "bucket 159" in texts(shown)
 
 
 def test_tree_has_a_branch_to_each_node_and_a_name_below_it(kademlia):
