@@ -164,6 +164,9 @@ class Population:
             calls = self._held_calls.setdefault(name, deque())
             calls.append(lambda: self.do(*command).then(partial(_forward, held)))
             return self._track(name, held)
+        if name in self.proxies and verb in ("inspect", "neighbors"):
+            # A proxy's own methods return its latest copy, which suits only a view.
+            return self._track(name, self._protocol(name, cause)._read_current(verb))
         call = getattr(self._protocol(name, cause), verb)
         if not callable(call):
             call = partial(_raise_hidden_method, verb)

@@ -11,6 +11,37 @@ from p2pkit.core import ClusterError, brief
 VERSION = sys.modules["p2pkit"].__version__  # a subpackage must not import its parent
 MAX_NAME_CHARS = 16
 
+_INVISIBLE = re.compile(
+    "[\u034f\u115f\u1160\u17b4\u17b5\u180b-\u180f\ufe00-\ufe0f\U000e0100-\U000e01ef]"
+)
+"""Letters and marks that are drawn as nothing: fillers and variation selectors."""
+
+_HOMOGLYPHS = {
+    "CYRILLIC CAPITAL LETTER": (
+        "A=A, VE=B, ES=C, IE=E, EN=H, BYELORUSSIAN-UKRAINIAN I=I, JE=J, KA=K, EM=M, "
+        "O=O, ER=P, DZE=S, TE=T, HA=X, U=Y, STRAIGHT U=Y"
+    ),
+    "CYRILLIC SMALL LETTER": (
+        "A=a, ES=c, KOMI DE=d, IE=e, SHHA=h, BYELORUSSIAN-UKRAINIAN I=i, JE=j, "
+        "PALOCHKA=l, O=o, ER=p, QA=q, DZE=s, WE=w, HA=x, U=y"
+    ),
+    "GREEK CAPITAL LETTER": (
+        "ALPHA=A, BETA=B, EPSILON=E, ETA=H, IOTA=I, KAPPA=K, MU=M, NU=N, OMICRON=O, "
+        "RHO=P, TAU=T, CHI=X, UPSILON=Y, ZETA=Z"
+    ),
+    "GREEK SMALL LETTER": "ALPHA=a, IOTA=i, OMICRON=o, RHO=p, UPSILON=u, NU=v",
+    "LATIN SMALL LETTER": "ALPHA=a, SCRIPT G=g",
+    "RIGHT SINGLE": "QUOTATION MARK='",
+}
+"""The common characters that look like one of ASCII, by their names in Unicode."""
+
+_TO_ASCII = {
+    ord(unicodedata.lookup(f"{prefix} {pair[:-2]}")): pair[-1]
+    for prefix, pairs in _HOMOGLYPHS.items()
+    for pair in pairs.split(", ")
+}
+_SAME_SHAPE = str.maketrans("I10", "llO")
+
 
 def require_same_version(theirs: str) -> None:
     """Raise `ClusterError` unless a guest has the room's version of p2pkit."""
@@ -48,10 +79,21 @@ def clean_name(text: object) -> str:
             f"{MAX_NAME_CHARS} letters, digits, spaces, dots, dashes and apostrophes"
         )
         raise ClusterError(reason)
+    if _INVISIBLE.search(name):
+        reason = f"the name {name!a} has an invisible character: type it again"
+        raise ClusterError(reason)
     if re.fullmatch(r"[nN]\d+", name):
         reason = f"names such as {name} belong to the room's own nodes: choose another"
         raise ClusterError(reason)
     return name
+
+
+def look_alike(name: str, other: str) -> bool:
+    """Return whether two names could be taken for each other on the projector."""
+    first = unicodedata.normalize("NFD", name).translate(_TO_ASCII)
+    second = unicodedata.normalize("NFD", other).translate(_TO_ASCII)
+    has_same_shape = first.translate(_SAME_SHAPE) == second.translate(_SAME_SHAPE)
+    return has_same_shape or first.casefold() == second.casefold()
 
 
 def _may_be_in_name(char: str) -> bool:

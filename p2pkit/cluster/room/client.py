@@ -3,6 +3,7 @@
 import asyncio
 import ssl
 import threading
+import time
 from collections.abc import Callable
 from contextlib import suppress
 
@@ -17,6 +18,10 @@ CONNECT_TIMEOUT_S = 5.0
 SILENCE_S = 10.0
 """How long the room may send nothing; it sends a heartbeat every second."""
 
+RECONNECT_S = 600.0
+RETRY_S = 0.5
+"""How long a guest tries to connect again after a gap, and its pause between tries."""
+
 _LOST = (
     "the connection to the room is lost, as after a closed lid or a change of network"
 )
@@ -25,8 +30,9 @@ _LOST = (
 class Client:
     """Connects to a room, says hello, and passes on its inputs.
 
-    `on_end` is called once, in the connection's thread, with the reason why it ended
-    and whether the student has brought that about.
+    The callbacks run in the connection's thread. After `on_gap`, which gets the reason,
+    it connects again unless it is closed. `on_end` is called once, with the reason why
+    the session has ended and whether the student has brought that about.
     """
 
     def __init__(
@@ -34,14 +40,21 @@ class Client:
         address: Address,
         hello: frames.Hello,
         on_input: Callable[[frames.Input], None],
+        on_gap: Callable[[str], None],
         on_end: Callable[[ClusterError, bool], None],
     ) -> None:
         self._address = address
         self._hello = hello
         self._on_input = on_input
+        self._on_gap = on_gap
         self._on_end = on_end
+        self._certificate = b""  # of the room
+        self._unanswered = 0  # inputs of this connection
+        self._outdated = 0  # inputs of earlier ones, whose answers are left out
+        self._heard_s = 0.0  # when the latest input came
         self._loop = asyncio.SelectorEventLoop()
         self._writer: asyncio.StreamWriter | None = None
+        self._is_greeted = False  # nothing may be written ahead of the hello
         self._task = self._loop.create_task(self._run())
 
     def start(self) -> None:
@@ -49,8 +62,10 @@ class Client:
         threading.Thread(target=self._work, name="p2pkit-client", daemon=True).start()
 
     def send(self, frame: frames.Frame) -> None:
-        """Send a frame, from any thread; does nothing once the connection has ended."""
-        self._call_soon(self._write, frames.pack(frame))
+        """Send a frame, from any thread; does nothing while there is no connection."""
+        is_answer = isinstance(frame, frames.Answer)
+        write = self._write_answer if is_answer else self._write
+        self._call_soon(write, frames.pack(frame))
 
     def close(self) -> None:
         """End the connection, from any thread."""
@@ -60,33 +75,74 @@ class Client:
         with suppress(RuntimeError):  # the loop is closed
             self._loop.call_soon_threadsafe(call, *args)
 
+    def _write_answer(self, data: bytes) -> None:
+        if self._outdated:
+            self._outdated -= 1
+        else:
+            self._unanswered -= 1
+            self._write(data)
+
     def _write(self, data: bytes) -> None:
-        if self._writer is not None and not self._writer.is_closing():
+        if self._is_greeted and self._writer and not self._writer.is_closing():
             self._writer.write(data)
 
     def _work(self) -> None:
         with suppress(asyncio.CancelledError):
             self._loop.run_until_complete(self._task)
-        if self._writer is not None:
-            self._writer.transport.abort()
+        self._disconnect()
         self._loop.run_until_complete(asyncio.sleep(0))  # which closes the socket
         self._loop.close()
 
+    def _disconnect(self) -> None:
+        if self._writer is not None:
+            self._writer.transport.abort()
+        self._writer = None
+        self._is_greeted = False
+        self._outdated += self._unanswered
+        self._unanswered = 0
+
     async def _run(self) -> None:
         try:
-            reader = await self._connect()
-            dismissed = await self._read(reader)
+            dismissed = await self._run_session()
         except ClusterError as error:
             dismissed = frames.Dismissed(str(error))
-        except (OSError, EOFError):
-            dismissed = frames.Dismissed(_LOST)
         except (P2PError, *frames.UNDECODABLE) as error:
             dismissed = frames.Dismissed(f"cannot read the room's data: {error}")
         except Exception as error:  # noqa: BLE001  # or she would wait for her seat
             dismissed = frames.Dismissed(why_unforeseen(error))
         self._on_end(ClusterError(printable(dismissed.reason)), dismissed.is_expected)
 
-    async def _connect(self) -> asyncio.StreamReader:
+    async def _run_session(self) -> frames.Dismissed:
+        reader, self._certificate = await self._connect()
+        self._require_code()
+        hello = replace(self._hello, token=tls.token_for(self._certificate))
+        last = await self._converse(reader, hello)
+        while isinstance(last, frames.Suspended):
+            self._disconnect()
+            self._on_gap(printable(last.reason))
+            reader = await self._reconnect()
+            last = await self._converse(reader, replace(hello, is_back=True))
+        return last
+
+    async def _reconnect(self) -> asyncio.StreamReader:
+        while True:
+            await asyncio.sleep(RETRY_S)
+            if time.monotonic() > self._heard_s + RECONNECT_S:
+                minutes = RECONNECT_S / 60
+                reason = f"{_LOST}, and has not returned in {minutes:g} minutes"
+                raise ClusterError(reason)
+            try:
+                reader, certificate = await self._connect()
+            except ClusterError:  # even a refusal may come from a tunnel that is down
+                self._disconnect()
+                continue
+            if certificate != self._certificate:
+                reason = "the lecturer has opened a new room, which has a new code"
+                raise ClusterError(reason)
+            return reader
+
+    async def _connect(self) -> tuple[asyncio.StreamReader, bytes]:
+        """Open a connection, and return its reader and the peer's certificate."""
         where = format_address(self._address)
         try:
             async with asyncio.timeout(CONNECT_TIMEOUT_S):
@@ -104,22 +160,34 @@ class Client:
             )
             raise ClusterError(reason) from None
         certificate = writer.get_extra_info("ssl_object").getpeercert(binary_form=True)
-        if not tls.is_certificate_of(self._hello.code, certificate):
+        return reader, certificate
+
+    def _require_code(self) -> None:
+        if not tls.is_certificate_of(self._hello.code, self._certificate):
+            where = format_address(self._address)
             reason = (
                 f"{tls.format_code(self._hello.code)} is not the code of the room at "
                 f"{where}: copy the code and the address from the projector"
             )
             raise ClusterError(reason)
-        hello = replace(self._hello, token=tls.token_for(certificate))
-        writer.write(frames.pack(hello))
-        return reader
 
-    async def _read(self, reader: asyncio.StreamReader) -> frames.Dismissed:
+    async def _converse(
+        self, reader: asyncio.StreamReader, hello: frames.Hello
+    ) -> frames.Dismissed | frames.Suspended:
+        """Say hello, and pass on the inputs until the connection ends."""
+        self._is_greeted = True
+        self._write(frames.pack(hello))
         while True:
-            async with asyncio.timeout(SILENCE_S):
-                frame, _ = await frames.read_frame(reader, frames.decode_from_room)
-            if isinstance(frame, frames.Dismissed):
-                return frame
+            try:
+                async with asyncio.timeout(SILENCE_S):
+                    frame, _ = await frames.read_frame(reader, frames.decode_from_room)
+            except (OSError, EOFError):
+                return frames.Suspended(_LOST)
+            if not isinstance(frame, frames.Input):
+                last: frames.Dismissed | frames.Suspended = frame
+                return last
+            self._heard_s = time.monotonic()
+            self._unanswered += 1
             self._on_input(frame)
 
 

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator
 from typing import NamedTuple
 
 from p2pkit.cluster.room import frames
-from p2pkit.cluster.room.frames import Answer, Deliver, Input, Report, Request
+from p2pkit.cluster.room.frames import Answer, Deliver, Input, Leave, Report, Request
 from p2pkit.core import Address, P2PError
 from p2pkit.core._proxies.effects import Emitted, Sent
 from p2pkit.core._proxies.values import truncate
@@ -52,17 +52,25 @@ class LimitExceeded(P2PError):
     """A guest has broken a bound or a rule of the room; the text is for her."""
 
 
+class GuestSilent(LimitExceeded):
+    """A guest has not answered for too long, which may be the network's fault."""
+
+
 class _Pending(NamedTuple):
     input: Input
     on_answer: Callable[[Answer], None] | None
 
 
 class Connection:
-    """One admitted guest's connection; `number` tells it from her earlier ones."""
+    """One admitted guest's connection; `number` tells it from her earlier ones.
+
+    `dismissal` is the reason why the room has ended it for good, if it has.
+    """
 
     def __init__(self, writer: asyncio.StreamWriter, number: int) -> None:
         self.number = number
         self.is_open = True
+        self.dismissal = ""
         self._writer = writer
         self._queued: deque[_Pending] = deque()
         self._queued_from = Counter[Address]()
@@ -111,18 +119,26 @@ class Connection:
         if self._silent_heartbeats > frames.SILENT_HEARTBEATS:
             silent_s = frames.SILENT_HEARTBEATS * frames.HEARTBEAT_S
             reason = f"your node has not answered for {silent_s:g} s"
-            raise LimitExceeded(reason)
+            raise GuestSilent(reason)
         if not self._unanswered:
             self.send(Input(frames.Heartbeat()))
 
     def dismiss(self, reason: str, *, is_expected: bool = False) -> None:
-        """Send the last frame; the guest then closes the connection."""
+        """End the session; the guest then closes the connection."""
         if self.is_open:
-            self.is_open = False
-            self._queued.clear()
-            self._unanswered.clear()
-            dismissed = frames.Dismissed(truncate(reason, 1000), is_expected)
-            self._write(dismissed)
+            self.dismissal = truncate(reason, 1000)
+            self._end(frames.Dismissed(self.dismissal, is_expected))
+
+    def suspend(self, reason: str) -> None:
+        """End the connection, and let the guest come back on another."""
+        if self.is_open:
+            self._end(frames.Suspended(reason))
+
+    def _end(self, last: frames.Frame) -> None:
+        self.is_open = False
+        self._queued.clear()
+        self._unanswered.clear()
+        self._write(last)
 
     async def serve(
         self,
@@ -130,12 +146,15 @@ class Connection:
         on_report: Callable[[Report], None],
         on_request: Callable[[Request], None],
     ) -> None:
-        """Read the guest's frames; raise what `read_frame` and the handlers raise."""
+        """Read the guest's frames, until it gives up its seat or is dismissed.
+
+        Raises what `read_frame` and the handlers raise.
+        """
         while True:
             frame, size_bytes = await frames.read_frame(
                 reader, frames.decode_from_guest
             )
-            if not self.is_open:
+            if not self.is_open or isinstance(frame, Leave):
                 return
             began_s = time.thread_time()
             if isinstance(frame, Answer):

@@ -72,6 +72,7 @@ class GuestDriver:
         self._input = frames.Input(start)
         self._numbers = count(1)
         self._timers: dict[int, NodeTimer] = {}  # that the seat has
+        self._due_s: dict[int, float] = {}  # of those, on the monotonic clock
         self._immediate: deque[NodeTimer] = deque()
         self._effects: list[frames.GuestEffect] = []
         self._standing = StandingWork()
@@ -151,7 +152,14 @@ class GuestDriver:
     def fire(self, number: int) -> None:
         """Run a timer, unless it was canceled meanwhile."""
         if (timer := self._timers.pop(number, None)) is not None:
+            del self._due_s[number]
             timer.fire()
+
+    def set_timers_again(self, min_delay_s: float) -> None:
+        """Give a new seat the node's timers, in their order."""
+        for number in sorted(self._due_s, key=self._due_s.__getitem__):
+            delay_s = max(self._due_s[number] - self.monotonic(), min_delay_s)
+            self.record(TimerSet(number, min(delay_s, frames.MAX_DELAY_S)))
 
     def finish(self) -> frames.Answer:
         """Run the timers without a delay, and return the answer to the input."""
@@ -221,6 +229,7 @@ class GuestDriver:
     def _set_timer(self, timer: NodeTimer, delay_s: float) -> None:
         number = next(self._numbers)
         self._timers[number] = timer
+        self._due_s[number] = self.monotonic() + delay_s
         self.record(TimerSet(number, delay_s))
 
     def _cancel_timers(self) -> None:
@@ -229,6 +238,7 @@ class GuestDriver:
         for number, timer in list(self._timers.items()):
             if timer.is_canceled:
                 del self._timers[number]
+                del self._due_s[number]
                 self._effects.append(TimerCanceled(number))
 
     def _shared_timers(self) -> Iterator[tuple[int, list[tuple[int, float]]]]:

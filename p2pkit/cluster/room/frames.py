@@ -4,6 +4,10 @@ The guest begins with `Hello`. The room then sends *inputs*, and the guest repli
 each with one `Answer`, in order. Neither end trusts the other: a frame is typed
 MessagePack behind its length, and its values are written by ``values.py``.
 
+A *session* is the time of one `Guest`, which may span several connections. After a gap
+in the network the guest says hello again, and gets the `Start` of the node that it has.
+What was under way is lost, as datagrams are; the guest sets its timers again.
+
 A *cause* is the number by which both ends refer to a call or a receipt, so that the
 projector can follow a call through a laptop; see `cluster.telemetry.causes`. The room's
 are multiples of 4, the guest's lie between them, and a timer adds `VIA_TIMER`.
@@ -52,7 +56,7 @@ MAX_WAITS = 256  # in each list of what is due; further ones are left out
 
 HEARTBEAT_S = 1.0
 SILENT_HEARTBEATS = 5
-"""A guest that answers nothing for this many heartbeats is dropped."""
+"""A guest that answers nothing for this many heartbeats counts as down."""
 
 CLOSED = "the lecturer has closed the room"
 """The one reason for a dismissal after which no guest can come back."""
@@ -62,6 +66,7 @@ _LENGTH_BYTES = 4
 
 Value = Annotated[bytes, Meta(max_length=MAX_VALUE_BYTES)]
 Delay = Annotated[float, Meta(ge=-MAX_DELAY_S, le=MAX_DELAY_S)]
+Token = Annotated[bytes, Meta(max_length=64)]
 Verb = Annotated[str, Meta(pattern=r"\A[^\W\d_]\w{0,59}\Z")]
 Waits = Annotated[list[tuple[Number, Delay]], Meta(max_length=MAX_WAITS)]
 
@@ -72,8 +77,12 @@ class Hello(msgspec.Struct, frozen=True):
     code: Name
     version: Name
     name: Name = ""
-    token: Annotated[bytes, Meta(max_length=64)] = b""  # identifies her laptop
+    token: Token = b""  # identifies her laptop
     messages: dict[Name, Text] = {}  # see `admission.messages_of`
+    session: Token = b""  # random; a guest without one cannot come back after a gap
+    is_back: bool = False  # the session has had a seat, and asks for no other
+    process: Token = b""  # random, and the same for all guests of one kernel
+    replaces: Token = b""  # an earlier session of this laptop, which gives up its seat
 
 
 class Frame(msgspec.Struct, frozen=True, tag=True, array_like=True):
@@ -90,14 +99,21 @@ class Dismissed(Frame, frozen=True):
     is_expected: bool = False  # the guest has brought it about, and needs no warning
 
 
+class Suspended(Frame, frozen=True):
+    """The last frame to a guest that was silent, and that may come back."""
+
+    reason: Text
+
+
 class Start(Frame, frozen=True):
-    """Make a new node of the guest's class."""
+    """Make a new node of the guest's class, unless it has the node of this `life`."""
 
     me: Value
     settings: Data
     seed: Number
     epoch_s: float
     nodes: Number
+    life: Number = 0  # counts her nodes, from 1
 
 
 class Deliver(Frame, frozen=True):
@@ -153,6 +169,8 @@ class Roster(Frame, frozen=True):
 
 class Heartbeat(Frame, frozen=True):
     """Asks for a sign of life."""
+
+    wants_report: bool = False  # of all changes, ahead of the answer
 
 
 NodeTask = Deliver | Fire | Call | Granted
@@ -225,9 +243,13 @@ class Request(Frame, frozen=True):
     arguments: Value  # for the history
 
 
+class Leave(Frame, frozen=True):
+    """The guest gives up its seat."""
+
+
 decode_hello = msgspec.msgpack.Decoder(Hello).decode
-decode_from_guest = msgspec.msgpack.Decoder(Answer | Report | Request).decode
-decode_from_room = msgspec.msgpack.Decoder(Input | Dismissed).decode
+decode_from_guest = msgspec.msgpack.Decoder(Answer | Report | Request | Leave).decode
+decode_from_room = msgspec.msgpack.Decoder(Input | Dismissed | Suspended).decode
 
 UNDECODABLE = (msgspec.MsgspecError, UnicodeDecodeError, RecursionError)
 """What `read_frame` raises for bytes that are no frame."""

@@ -1,6 +1,9 @@
 """`Guest`, a student's end of a room: the handle of her own node."""
 
+from __future__ import annotations
+
 import logging
+import secrets
 import sys
 import threading
 from collections.abc import Callable
@@ -16,6 +19,7 @@ from p2pkit.cluster.room import admission, frames, tls
 from p2pkit.cluster.room.activity import Activity
 from p2pkit.cluster.room.addresses import parse_room_address
 from p2pkit.cluster.room.client import Client
+from p2pkit.cluster.room.reruns import Reruns
 from p2pkit.cluster.room.values import dump_or_describe
 from p2pkit.cluster.room.worker import OwnCall, Worker
 from p2pkit.core import Address, ClusterError, Id, RequestTimeout, format_address
@@ -33,14 +37,21 @@ SEAT_TIMEOUT_S = 120.0
 JOIN_WAIT_S = 15.0
 """How long a new guest waits for its node's bootstrap, which then goes on."""
 
+LEAVE_WAIT_S = 2.0
+"""How long a guest that gives up its seat waits for the room's confirmation."""
+
+_PROCESS = secrets.token_bytes(16)  # see `frames.Hello`
+
 
 class Guest(Closing):
     """Your own node in a `Room`: your class runs here, and its messages are relayed.
 
     It returns once the node has joined the overlay, and runs until `close`. Every
     public method of your class is available here, as on ``cluster[3]``, and the
-    projector draws its calls. After an edit or a lost connection, make a new `Guest`
-    with the same name on the same laptop: it gets your seat back, with a new node.
+    projector draws its calls. After a gap in the network it reconnects by itself, and
+    your node goes on. After an edit, make a new `Guest` with the same name on the same
+    laptop: it gets your seat back, with a new node. So does a cell that runs again,
+    also under another name.
 
     Parameters
     ----------
@@ -74,8 +85,17 @@ class Guest(Closing):
         self._protocol_class: Any = protocol_class
         self._name = admission.clean_name(name)
         messages = admission.messages_of(protocol_class)
+        self._code = tls.parse_code(code)
+        self._session = secrets.token_bytes(16)
+        earlier = self._find_predecessor()
         hello = frames.Hello(
-            tls.parse_code(code), admission.VERSION, self._name, b"", messages
+            self._code,
+            admission.VERSION,
+            self._name,
+            messages=messages,
+            session=self._session,
+            process=_PROCESS,
+            replaces=earlier._session if earlier else b"",
         )
         room = parse_room_address(address)
         wrap_async_methods(protocol_class)
@@ -83,11 +103,13 @@ class Guest(Closing):
         self._requests = count(1)
         self._lock = threading.Lock()
         self._error: ClusterError | None = None  # why it has ended
-        self._client = Client(room, hello, self._on_input, self._end)
+        self._has_ended = threading.Event()
+        self._client = Client(room, hello, self._on_input, self._on_gap, self._end)
         self._worker = Worker(self._name, protocol_class, self._client.send, self._end)
         with close_on_error(self):
             self._client.start()
             _result(self._worker.seated, "the wait for your seat", SEAT_TIMEOUT_S)
+            _guests.add(self, earlier)
             if wait_for_all([self._worker.joined], JOIN_WAIT_S):
                 self._worker.joined.result()
                 _print_joined(self._name, room, protocol_class)
@@ -116,8 +138,9 @@ class Guest(Closing):
 
     @property
     def state(self) -> str:
-        """``alive``; or ``dead`` if your node has crashed, or has lost its seat."""
-        return "alive" if self._worker.is_alive and self._error is None else "dead"
+        """``alive``; or ``dead`` if your node has crashed, is away or has no seat."""
+        is_running = self._worker.is_alive and not self._worker.is_away
+        return "alive" if is_running and self._error is None else "dead"
 
     def close(self) -> None:
         """Leave the room, as if your node had crashed; the seat stays yours."""
@@ -132,7 +155,7 @@ class Guest(Closing):
             __tracebackhide__ = True
             limit_s = _TIMEOUT_S if timeout_s is None else timeout_s
             limit_s = require_seconds("timeout_s", limit_s)
-            return _result(self._begin(verb, args, kwargs), verb, limit_s)
+            return self._wait_for(self._begin(verb, args, kwargs), limit_s)
 
         call.__name__ = call.__qualname__ = verb
         call.__doc__ = getattr(self._protocol_class, verb).__doc__
@@ -146,21 +169,51 @@ class Guest(Closing):
             f"<Guest {self._name} runs {self._protocol_class.__name__}, {self.state}>"
         )
 
-    def _begin(self, verb: str, args: Any, kwargs: Any) -> Future[Any]:
+    def _begin(self, verb: str, args: Any, kwargs: Any) -> OwnCall:
         method = method_of(self._protocol_class, verb)
         args, kwargs, mismatches = method.bind(args, kwargs, self._worker.find_node)
         shown = dump_or_describe(
             method.positional(args, kwargs), frames.MAX_VALUE_BYTES
         )
-        call = OwnCall(verb, args, kwargs, mismatches, Future())
         with self._lock:
             if self._error is not None:
                 reason = f"cannot call {verb}: {_with_remedy(self._error)}"
                 raise ClusterError(reason)
-            request = next(self._requests)
-            self._worker.own_calls[request] = call
-        self._client.send(frames.Request(request, verb, shown))
-        return call.future
+            request = frames.Request(next(self._requests), verb, shown)
+            call = OwnCall(verb, args, kwargs, mismatches, Future(), request)
+            self._worker.own_calls[request.request] = call
+        if not self._worker.is_away:  # else the worker sends it after the gap
+            self._client.send(request)
+        return call
+
+    def _wait_for(self, call: OwnCall, limit_s: float) -> Any:
+        __tracebackhide__ = True
+        if wait_for_all([call.future], limit_s):
+            return call.future.result()
+        reason = f"{call.verb} has not ended after {limit_s:g} s"
+        if self._worker.is_away:
+            self._worker.withdraw(call.request.request)
+            reason += (
+                ": the connection to the room is away. Your node keeps its state and "
+                "reconnects by itself, so try again later"
+            )
+        raise RequestTimeout(reason)
+
+    def _find_predecessor(self) -> Guest | None:
+        """Return the guest that an earlier run of this cell has left in this room."""
+        earlier = [guest for guest in _guests.earlier() if guest._code == self._code]
+        name = self._name.casefold()
+        namesakes = [guest for guest in earlier if guest._name.casefold() == name]
+        return next(iter(namesakes or earlier), None)
+
+    def _give_up_seat(self) -> None:
+        self._client.send(frames.Leave())
+        self._has_ended.wait(LEAVE_WAIT_S)
+        self.close()
+
+    def _on_gap(self, reason: str) -> None:
+        if not self._worker.bridge_gap():
+            self._end(ClusterError(reason))
 
     def _read_activity(self) -> Activity:
         """Return what `watch` shows."""
@@ -180,6 +233,7 @@ class Guest(Closing):
             if where := self._worker.stop():
                 error = ClusterError(f"{error}; it was {where}")
             self._error = error
+        self._has_ended.set()
         self._client.close()
         calls = list(self._worker.own_calls.values())
         futures = [self._worker.seated, self._worker.joined]
@@ -200,6 +254,9 @@ def _print_joined(name: str, room: Address, protocol_class: type[Any]) -> None:
     )
     # A script's standard output is its own, and a notebook shows errors in red.
     print(line, file=sys.stdout if ipython_shell() else sys.stderr)
+
+
+_guests: Reruns[Guest] = Reruns(Guest._give_up_seat)
 
 
 def _with_remedy(error: ClusterError) -> str:

@@ -1,13 +1,20 @@
 """`Room`, the lecturer's end: a cluster that admits guests."""
 
-from typing import Any
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
 
 from p2pkit.cluster.cluster import Cluster, Node, NodeSelector
 from p2pkit.cluster.room.addresses import parse_listen
 from p2pkit.cluster.room.admission import require_datagram_class
+from p2pkit.cluster.room.reruns import Reruns
 from p2pkit.cluster.room.seating import Seating
-from p2pkit.core import ClusterError
+from p2pkit.core import Address, ClusterError, parse_address
 from p2pkit.core.errors import close_on_error
+from p2pkit.observe import Snapshot
+
+if TYPE_CHECKING:
+    import networkx as nx
 
 _REFUSED_OPTIONS = (
     "bootstrap",
@@ -20,13 +27,16 @@ _REFUSED_OPTIONS = (
     "routers",
 )
 
+_rooms: Reruns[Room] = Reruns()
+
 
 class Room(Cluster):
     """A `Cluster` whose nodes students take over from their laptops, as a `Guest`.
 
     It starts at once. Its nodes run `protocol_class` until a student takes their seat,
     and then have her name: ``room.kill("Mia")``. All traffic passes through this
-    machine, so views, faults, captures and oracles work as for any cluster.
+    machine, so views, faults, captures and oracles work as for any cluster. When its
+    cell runs again, the new room replaces it.
 
     Parameters
     ----------
@@ -76,7 +86,11 @@ class Room(Cluster):
             if len(self) < 2:
                 reason = f"a room needs at least 2 nodes, not {len(self)}"
                 raise ClusterError(reason)
+            for earlier in _rooms.earlier():
+                if earlier._listens_at(address):
+                    earlier.close()
             self._seating = Seating(self.run, address)
+        _rooms.add(self)
 
     @property
     def address(self) -> str:
@@ -105,6 +119,33 @@ class Room(Cluster):
         added: list[Node] = super().add(nodes)
         self._seats.publish()
         return added
+
+    def kill(self, index: NodeSelector) -> None:
+        """Crash nodes, see `Cluster.kill`; one that is away does not come back."""
+        nodes = self._select(index)
+        with self._seats.ending(nodes):
+            super().kill([node.index for node in nodes])
+
+    def stop(self, index: NodeSelector) -> None:
+        """Stop nodes, see `Cluster.stop`; one that is away does not come back."""
+        nodes = self._select(index)
+        with self._seats.ending(nodes):
+            super().stop([node.index for node in nodes])
+
+    def details(self, index: int) -> dict[str, Any]:
+        """Return the result of a node's ``inspect()``, see `Cluster.details`."""
+        self._refresh(self.run.record_of(index).name)
+        return super().details(index)
+
+    def snapshot(self, details: bool = False) -> Snapshot:
+        """Return each node's neighbors and counters, see `Cluster.snapshot`."""
+        self._refresh()
+        return super().snapshot(details)
+
+    def graph(self, *, plain: bool = False) -> nx.DiGraph[str]:
+        """Return the current overlay graph, see `Cluster.graph`."""
+        self._refresh()
+        return super().graph(plain=plain)
 
     def restart(self, index: NodeSelector, keep_state: bool = True) -> None:
         """Restart nodes, see `Cluster.restart`; a student's begins empty."""
@@ -143,6 +184,13 @@ class Room(Cluster):
             f"<Room at {self.address}, {entry}: {len(self.students)} of "
             f"{len(self)} {self.protocol_class.__name__} nodes are students'>"
         )
+
+    def _refresh(self, name: str | None = None) -> None:
+        if self._seating is not None:
+            self._seats.refresh(name)
+
+    def _listens_at(self, address: Address) -> bool:
+        return self._state == "running" and parse_address(self.address) == address
 
     @property
     def _seats(self) -> Seating:

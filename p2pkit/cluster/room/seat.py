@@ -8,16 +8,17 @@ from __future__ import annotations
 
 from collections import OrderedDict
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import partial
-from itertools import count
 from typing import Any, ClassVar
 
 import msgspec
 
+from p2pkit.cluster.control.calls import READ_ONLY_METHODS
 from p2pkit.cluster.room import frames
-from p2pkit.cluster.room.connection import Connection, LimitExceeded
+from p2pkit.cluster.room.connection import LimitExceeded
 from p2pkit.cluster.room.looks import checked_edges, checked_look
+from p2pkit.cluster.room.student import Student
 from p2pkit.cluster.room.values import (
     Classes,
     convert,
@@ -55,52 +56,14 @@ from p2pkit.protocols.registry import find_description
 MAX_CAUSES = 4_096
 """How many causes a seat remembers; work for an older one is drawn for no call."""
 
-MAX_STORED_BYTES = 16 << 20
-"""Maximum size of a student's events in the trace, and of her calls in the history."""
-
 _OWN_CALL = "her own call"
-_RECORD_BYTES = 200  # what each of those costs besides its content
+_OWN_READ = "her own read"  # which the history leaves out
 _ERRORS = {kind.__name__: kind for kind in (RequestTimeout, LocalProtocolError)}
 _DRIVER_EVENTS = (Crashed, Dropped, NoSocketLeft)  # the cluster would act on these
 
 
-@dataclass
-class Student:
-    """The owner of a seat; she outlives her connections and her nodes."""
-
-    name: str
-    token: bytes
-    connection: Connection
-    seat: Seat | None = None
-    event_bytes: int = 0
-    call_bytes: int = 0
-
-    def store_event(self, data: bytes) -> bool:
-        """Count an event; return whether the trace has room for it.
-
-        A classmate's messages can cause her events, so she keeps her seat.
-        """
-        self.event_bytes += len(data) + _RECORD_BYTES
-        if self.event_bytes > MAX_STORED_BYTES:
-            self.connection.notify(
-                f"your node's events exceed {MAX_STORED_BYTES >> 20} MiB, so the "
-                "room's trace gets no more of them"
-            )
-        return self.event_bytes <= MAX_STORED_BYTES
-
-    def store_call(self, data: bytes) -> None:
-        """Count a call's arguments or result; raise `LimitExceeded` if too many."""
-        self.call_bytes += len(data) + _RECORD_BYTES
-        if self.call_bytes > MAX_STORED_BYTES:
-            reason = (
-                f"your node's calls and results exceed {MAX_STORED_BYTES >> 20} MiB; "
-                "to join again, first ask the lecturer to remove you"
-            )
-            raise LimitExceeded(reason)
-
-
 class Seat:
-    """One life of a student's node; `seat_class` adds the protocol's methods."""
+    """A student's node on one connection; `seat_class` adds the protocol's methods."""
 
     carrier = "datagram"
     codec: ClassVar[Any]
@@ -118,7 +81,7 @@ class Seat:
         assert node is not None
         self._node: Node = node
         node._tasks += (self,)  # so that a cause log asks for `waiting_causes`
-        self._numbers = count(1)
+        self._numbers = self._student.numbers
         self._causes = OrderedDict[int, int]()  # the node's, by the frames' numbers
         self._timers: dict[int, NodeTimer] = {}
         self._calls: dict[int, Operation[Any]] = {}
@@ -126,12 +89,18 @@ class Seat:
         self._edges = _StatePart(self, self._checked_edges, [])
         self._details = _StatePart(self, partial(convert, kind=dict[str, Any]), {})
         self._look = _StatePart(self, self._checked_look, Look())
-        self._student.seat = self
+        student = self._student
+        student.seat = self
+        if not student.is_resuming:
+            student.life += 1
+        student.is_resuming = False
         me = dump_value(ctx.me, frames.MAX_VALUE_BYTES)
         settings = dump_value(_settings_of(config), frames.MAX_VALUE_BYTES)
         seed = ctx.rng.getrandbits(60)
         nodes = len(type(self)._addresses())
-        self._forward(frames.Start(me, settings, seed, ctx.epoch_s, nodes))
+        self._forward(
+            frames.Start(me, settings, seed, ctx.epoch_s, nodes, student.life)
+        )
 
     # What drivers, views and oracles call.
 
@@ -174,6 +143,9 @@ class Seat:
         """Tell her laptop when the node dies."""
         if state is NodeState.DEAD:
             self._connection.send(frames.Input(frames.Halt()))
+            # The host keeps a dead node, also if she goes on under another name.
+            self._answer = frames.Answer()
+            self._details.clear({})
 
     def waiting_causes(self) -> Iterator[int]:
         """Yield the causes for which her laptop may yet do something."""
@@ -190,9 +162,23 @@ class Seat:
 
     # Inputs.
 
-    def _grant(self, request: int) -> Operation[Any]:
+    def _grant(self, request: int, verb: str) -> Operation[Any]:
         """Let her laptop make the call that it has asked for."""
-        return self._begin(lambda call: frames.Granted(call, request), _OWN_CALL)
+        kind = _OWN_READ if verb in READ_ONLY_METHODS else _OWN_CALL
+        return self._begin(lambda call: frames.Granted(call, request), kind)
+
+    def _refresh(self) -> Operation[None]:
+        """Have her laptop report all that has changed; never ends if it is gone."""
+        refreshed: Operation[None] = Operation("refresh")
+        frame = frames.Input(frames.Heartbeat(wants_report=True))
+        self._connection.send(frame, lambda _: refreshed.finish(None))
+        return refreshed
+
+    def _read_current(self, verb: str) -> Operation[Any]:
+        """Call a method that reads her reports, once they are current."""
+        reading: Operation[Any] = Operation(verb)
+        self._refresh().then(lambda _: reading.finish(getattr(self, verb)()))
+        return reading
 
     def _call(self, verb: str, /, *args: Any, **kwargs: Any) -> Operation[Any]:
         try:
@@ -294,25 +280,29 @@ class Seat:
         if len(data) > frames.MAX_VALUE_BYTES:
             reason = f"your node has emitted an event of {len(data):,} bytes"
             raise LimitExceeded(reason)
-        if self._student.store_event(data):
-            event = load_value(data, self._classes)
-            if isinstance(event, Event) and not isinstance(event, _DRIVER_EVENTS):
-                self.ctx.emit(event)
+        event = self._student.load_event(data, self._classes)
+        if isinstance(event, Event) and not isinstance(event, _DRIVER_EVENTS):
+            self.ctx.emit(event)
 
     def _end_call(self, returned: frames.Returned) -> None:
         kind, text = returned.error or ("", "")
-        self._student.store_call(returned.value + text.encode())
+        self._student.count_call(returned.value + text.encode())
         operation = self._calls[returned.call]
         if returned.error is not None:
             operation.fail(_ERRORS.get(kind, P2PError)(text))
+        elif operation.verb == _OWN_READ:
+            operation.finish(None)
         elif operation.verb == _OWN_CALL:  # its result is only shown
-            operation.finish(load_value(returned.value, self._classes))
+            operation.finish(self._student.load_shown(returned.value, self._classes))
         else:
             try:
-                operation.finish(load_exactly(returned.value, self._classes))
+                result = load_exactly(returned.value, self._classes)
             except NotSerializable as error:
                 reason = f"cannot read what {operation.verb} has returned: {error}"
                 operation.fail(ClusterError(reason))
+            else:
+                self._student.count_result(result)
+                operation.finish(result)
         del self._calls[returned.call]
 
     def _checked_edges(self, value: Any) -> list[Edge]:
@@ -337,6 +327,10 @@ class _StatePart:
 
     def update(self, data: bytes) -> None:
         self._data = data or self._data
+
+    def clear(self, value: Any) -> None:
+        self._value = value
+        self._data = b""
 
     def read(self) -> Any:
         """Return the latest valid value."""

@@ -3,15 +3,18 @@
 import logging
 import queue
 import threading
+from collections.abc import Iterable, Iterator
 from concurrent.futures import Future
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from functools import partial
 from typing import Any
 
 from p2pkit.cluster.control.calls import READ_ONLY_METHODS
 from p2pkit.cluster.control.members import NodeRecord
 from p2pkit.cluster.control.run import ClusterRun
-from p2pkit.cluster.room.server import Arrived, Left, News, Requested, RoomServer
+from p2pkit.cluster.room.admission import look_alike
+from p2pkit.cluster.room.news import Arrived, Back, Left, News, Requested, Resigned
+from p2pkit.cluster.room.server import LOCKED, RoomServer
 from p2pkit.cluster.room.values import classes_of
 from p2pkit.core import (
     Address,
@@ -33,6 +36,8 @@ a ring that restart together mislead each other."""
 HOST = 0
 """The one host process, which has the server and all nodes."""
 
+_REPLACED = "your cell has run again, so this is no longer your node"
+
 _log = logging.getLogger("p2pkit")
 
 
@@ -51,6 +56,7 @@ class Seating:
         self._arrivals = queue.SimpleQueue[Arrived | None]()
         self._joining: Future[Any] | None = None  # the latest bootstrap
         self.former_names: dict[str, str] = {}
+        self._away: dict[str, str] = {}  # the state of a node before its gap, by name
         run.is_confined = True  # or a guest could have nodes send to local services
         classes = classes_of(run.task.protocol_class)
         run.hosts.request(HOST, "extend", RoomServer, listen, classes)
@@ -68,16 +74,22 @@ class Seating:
 
     def remove(self, name: str) -> None:
         """Dismiss a student, and start the room's own class at her seat."""
-        run = self._run
         with self._lock:
-            node = self._node_of(name)
             reason = "the lecturer has removed you from the room"
-            former_name = self.former_names.pop(node.name)
-            self._command("release", node.name, reason, former_name)
-            if node.state != "dead":
-                run.kill(node, "removed")
-            run.rename(node, former_name)
-            self._restart(node)
+            self._give_back(self._node_of(name).name, reason)
+
+    @contextmanager
+    def ending(self, nodes: Iterable[NodeRecord]) -> Iterator[None]:
+        """Keep nodes that the lecturer ends in this block from going on after a gap."""
+        with self._lock:
+            for node in nodes:
+                self._away.pop(node.name, None)
+            yield
+
+    def refresh(self, name: str | None = None) -> None:
+        """Bring the room's copy of one student's state up to date, or of all."""
+        if self.former_names and self._run.carrier.is_up(HOST):
+            self._command("refresh", name)
 
     def lock(self, is_locked: bool) -> None:
         """Refuse newcomers, or admit them again."""
@@ -90,8 +102,8 @@ class Seating:
         """Raise `ClusterError` if this is a student whose laptop is gone."""
         if name in self.former_names and not self._command("is_connected", name):
             reason = (
-                f"the laptop of {name} is not connected: let her join again, or remove "
-                "her to free the seat"
+                f"the laptop of {name} is not connected: wait for it, let her join "
+                "again, or remove her to free the seat"
             )
             raise ClusterError(reason)
 
@@ -165,7 +177,12 @@ class Seating:
                 case Left(name) if name in self.former_names:
                     node = self._run.by_name[name]
                     if node.state != "dead" and self._command("is_vacant", name):
-                        self._run.kill(node, "disconnected")
+                        self._suspend(node)
+                case Back(name) if self._command("needs_seat", news):
+                    self._resume(self._run.by_name[name])
+                case Resigned(name) if name in self.former_names:
+                    if self._command("is_latest", *news):
+                        self._give_back(name)
                 case Left():
                     self._command("abandon", news)
                 case Requested():
@@ -174,30 +191,62 @@ class Seating:
             if self._run.carrier.is_up(HOST):
                 _log.warning("the room failed to serve %s: %s", news.name, error)
 
+    def _suspend(self, node: NodeRecord) -> None:
+        """Show a node as down, while its laptop keeps its state."""
+        self._away[node.name] = node.state
+        self._run.kill(node, "disconnected")
+
+    def _resume(self, node: NodeRecord) -> None:
+        """Go on with a node whose laptop is back, unless the lecturer has ended it."""
+        run = self._run
+        if node.state != "dead":  # the laptop has noticed the gap first
+            self._suspend(node)
+        state = self._away.pop(node.name, "dead")
+        if state == "dead":
+            self._command("halt", node.name)
+            return
+        self._command("prepare_resume", node.name)
+        run.restart(node)
+        if not node.joined:
+            run.begin_join(node, run.rng)
+        if state == "paused":
+            run.pause(node)
+
     def _seat(self, news: Arrived) -> None:
         run = self._run
         name = news.name
         is_new = name not in self.former_names
-        node = self._free_seat(name) if is_new else run.by_name[name]
-        if node is None or not self._command("prepare", *news):
+        node = self._seat_for(news) if is_new else run.by_name[name]
+        if node is None or not self._command("prepare", name, news.connection):
             return
+        former_name = node.name
+        if news.replaces in self.former_names:
+            if is_new:
+                former_name = self._vacate(node, _REPLACED)
+            else:
+                self._give_back(news.replaces)
         if node.state == "alive":
             run.stop(node)
         elif node.state == "paused":
             run.kill(node)
         if is_new:
-            self.former_names[name] = node.name
+            self.former_names[name] = former_name
             run.rename(node, name)
         self._restart(node)
 
-    def _free_seat(self, name: str) -> NodeRecord | None:
-        """Return a node for a newcomer, if possible a live one; else refuse her."""
+    def _seat_for(self, news: Arrived) -> NodeRecord | None:
+        """Return the node for a new name, if possible a live one; else refuse her."""
+        name = news.name
         nodes = [node for node in self._run.records if not node.is_attacker]
         free = [node for node in nodes if node.name not in self.former_names]
-        if any(node.name.casefold() == name.casefold() for node in free):
+        if any(look_alike(node.name, name) for node in free):
             reason = f"the name {name} is taken by a node of the room: choose another"
         elif name in self.former_names.values():
             reason = f"the name {name} is taken by a seat of the room: choose another"
+        elif news.replaces in self.former_names:
+            return self._run.by_name[news.replaces]
+        elif news.replaces and self.is_locked:  # that seat is no longer hers
+            reason = LOCKED
         elif not free:
             reason = f"all {len(nodes)} seats are taken: tell the lecturer"
         else:
@@ -205,8 +254,24 @@ class Seating:
         self._command("release", name, reason)
         return None
 
+    def _give_back(self, name: str, reason: str = _REPLACED) -> None:
+        """Dismiss a student, and start the room's own class at her seat."""
+        node = self._run.by_name[name]
+        self._run.rename(node, self._vacate(node, reason))
+        self._restart(node)
+
+    def _vacate(self, node: NodeRecord, reason: str) -> str:
+        """Dismiss a node's student and kill it; return the name that it had before."""
+        self._away.pop(node.name, None)
+        former_name = self.former_names.pop(node.name)
+        self._command("release", node.name, reason, former_name, reason == _REPLACED)
+        if node.state != "dead":
+            self._run.kill(node, "removed")
+        return former_name
+
     def _restart(self, node: NodeRecord) -> None:
         run = self._run
+        self._away.pop(node.name, None)
         run.set_joined(node, False)
         self.publish()
         run.restart(node, keep_state=False)
@@ -221,12 +286,15 @@ class Seating:
             self._command("end_request", news, f"your node is {state}")
             return
 
+        if news.has_omissions and not run.history.incomplete:
+            run.history.incomplete = f"the calls of {news.name} have too many values"
+
         def start(cause: int) -> Future[Any]:
             began_s = run.carrier.now()
             command: tuple[Any, ...] = (
                 node.name,
                 "_grant",
-                (news.request,),
+                (news.request, news.verb),
                 {},
                 (),
                 cause,

@@ -16,14 +16,17 @@ from collections.abc import Coroutine
 from contextlib import suppress
 from functools import partial
 from itertools import count
-from typing import Any, NamedTuple
+from typing import Any
 
 from p2pkit.cluster.backends.carrier import HONEST_KIND
 from p2pkit.cluster.backends.population import Population
+from p2pkit.cluster.control.calls import READ_ONLY_METHODS
 from p2pkit.cluster.room import admission, frames, tls
-from p2pkit.cluster.room.connection import Connection, LimitExceeded
-from p2pkit.cluster.room.seat import Student, seat_class
-from p2pkit.cluster.room.values import Classes, dump_value, load_value
+from p2pkit.cluster.room.connection import Connection, GuestSilent, LimitExceeded
+from p2pkit.cluster.room.news import Arrived, Back, Left, News, Requested, Resigned
+from p2pkit.cluster.room.seat import seat_class
+from p2pkit.cluster.room.student import Student
+from p2pkit.cluster.room.values import Classes, dump_value
 from p2pkit.core import (
     Address,
     ClusterError,
@@ -53,32 +56,10 @@ GUESS_PERIOD_S = 60.0
 """Maximum wrong codes from one address in a period. A laptop detects a mistyped code
 itself, so only a program that guesses can reach this limit."""
 
+LOCKED = "the room is closed to newcomers: ask the lecturer to unlock it"
 
-class Arrived(NamedTuple):
-    """A student needs a node on her new connection."""
-
-    name: str
-    connection: int
-
-
-class Left(NamedTuple):
-    """A student's connection has ended."""
-
-    name: str
-    connection: int
-
-
-class Requested(NamedTuple):
-    """A student wants to call her node."""
-
-    name: str
-    connection: int
-    request: int
-    verb: str
-    args: tuple[Any, ...]
-
-
-News = Arrived | Left | Requested
+REFRESH_S = 1.0
+"""How long a snapshot waits for current reports, so that no laptop can hold it up."""
 
 
 class RoomServer:
@@ -128,13 +109,57 @@ class RoomServer:
             self._population.proxies[name] = kind
         return student is not None
 
-    def release(self, name: str, reason: str, former_name: str = "") -> None:
+    def release(
+        self, name: str, reason: str, former_name: str = "", is_expected: bool = False
+    ) -> None:
         """Dismiss a student and forget her; her node may get its former name back."""
         self._population.proxies.pop(name, None)
         self._population.forget(former_name)
         self._arrived_s.pop(name.casefold(), None)
         if (student := self._students.pop(name.casefold(), None)) is not None:
-            self._dismiss(student.connection, reason)
+            self._dismiss(student.connection, reason, is_expected=is_expected)
+
+    def is_latest(self, name: str, connection: int) -> bool:
+        """Return whether a student has had no connection after this one."""
+        student = self._students.get(name.casefold())
+        return student is not None and student.connection.number == connection
+
+    def needs_seat(self, news: Back) -> bool:
+        """Return whether a student is still back, and has no seat on her connection."""
+        student = self._connected(*news)
+        if student is None or student.seat is None:
+            return False
+        return student.seat._connection is not student.connection
+
+    def prepare_resume(self, name: str) -> None:
+        """Have a student's next seat go on with the node that her laptop has."""
+        self._students[name.casefold()].is_resuming = True
+
+    def halt(self, name: str) -> None:
+        """Tell a student that her node has ended while she was away."""
+        self._students[name.casefold()].connection.send(frames.Input(frames.Halt()))
+
+    def refresh(self, name: str | None) -> Operation[None]:
+        """Have one student's laptop, or every one, report all that has changed."""
+        refreshed: Operation[None] = Operation("refresh")
+        pending = {
+            student.seat._refresh()
+            for student in self._students.values()
+            if name in (None, student.name)
+            and student.seat is not None
+            and student.seat._connection.is_open
+        }
+
+        def on_answer(operation: Operation[None]) -> None:
+            pending.discard(operation)
+            if not pending:
+                refreshed.finish(None)
+
+        for operation in list(pending):
+            operation.then(on_answer)
+        wait_s = REFRESH_S if pending else 0
+        asyncio.get_running_loop().call_later(wait_s, refreshed.finish, None)
+        return refreshed
 
     def is_connected(self, name: str) -> bool:
         """Return whether a student's laptop is connected."""
@@ -147,7 +172,7 @@ class RoomServer:
 
     def abandon(self, news: Left) -> None:
         """Forget a student who has left before she got a seat, unless she is back."""
-        if self._is_latest(*news):
+        if self.is_latest(*news):
             self.release(news.name, "")
 
     def end_request(self, news: Requested, refusal: str = "") -> None:
@@ -178,12 +203,8 @@ class RoomServer:
         for student in self._students.values():
             self._dismiss(student.connection, frames.CLOSED)
 
-    def _is_latest(self, name: str, connection: int) -> bool:
-        student = self._students.get(name.casefold())
-        return student is not None and student.connection.number == connection
-
     def _connected(self, name: str, connection: int) -> Student | None:
-        if not self._is_latest(name, connection):
+        if not self.is_latest(name, connection):
             return None
         student = self._students[name.casefold()]
         return student if student.connection.is_open else None
@@ -283,8 +304,14 @@ class RoomServer:
                 on_report = partial(_on_report, student)
                 on_request = partial(self._on_request, student)
                 await connection.serve(reader, on_report, on_request)
+            if connection.is_open:
+                self._post(Resigned(student.name, connection.number))
+                connection.dismiss("you have given up your seat", is_expected=True)
         except (OSError, EOFError):
-            connection.dismiss("the connection has timed out")
+            if student is None:
+                connection.dismiss("the connection has timed out")
+            else:
+                connection.suspend("the connection has timed out")
         except P2PError as error:
             connection.dismiss(str(error))
         except Exception as error:  # noqa: BLE001  # a guest's data ends only her seat
@@ -292,7 +319,7 @@ class RoomServer:
         finally:
             del self._readers[connection]
             self._requests.pop(connection.number, None)
-        if student is not None and self._is_latest(student.name, connection.number):
+        if student is not None and self.is_latest(student.name, connection.number):
             self._post(Left(student.name, connection.number))
 
     def _dismiss(
@@ -303,51 +330,137 @@ class RoomServer:
             connection.dismiss(reason, is_expected=is_expected)
             self._readers[connection].reschedule(0)
 
+    def _suspend(self, connection: Connection, reason: str) -> None:
+        """End a connection as `_dismiss` does, but not its session."""
+        if connection.is_open:
+            connection.suspend(reason)
+            self._readers[connection].reschedule(0)
+
     async def _admit(
         self, hello: frames.Hello, connection: Connection, host: str
     ) -> Student:
         """Return the student who says hello; raise `ClusterError` with a refusal."""
-        self._require_code(hello.code, host)
+        self._require_code(hello, host)
         admission.require_same_version(hello.version)
         admission.require_same_messages(self._protocol_class, hello.messages)
         name = admission.clean_name(hello.name)
-        key = name.casefold()
-        self._require_place(name, hello.token)
-        while (wait_s := self._arrived_s.get(key, 0) + REJOIN_S - time.monotonic()) > 0:
+        self._require_place(name, hello)
+        while (wait_s := self._time_to_turn(name, hello)) > 0:
             await asyncio.sleep(wait_s)
-            self._require_place(name, hello.token)
-        new = Student(name, hello.token, connection)
-        student = self._students.setdefault(key, new)
-        student.store_call(b"")
-        if student is not new:
-            reason = "you have joined again, so this is no longer your node"
-            self._dismiss(student.connection, reason, is_expected=True)
-            student.connection = connection
-        self._arrived_s[key] = time.monotonic()
-        self._post(Arrived(student.name, connection.number))
+            self._require_place(name, hello)
+        if hello.is_back:
+            student = self._readmit(name, connection)
+        else:
+            student = self._begin_session(name, hello, connection)
+        self._arrived_s[name.casefold()] = time.monotonic()
         connection.send(_roster_input(self._roster))
         return student
 
-    def _require_code(self, code: str, host: str) -> None:
-        if self._guesses[host] >= MAX_GUESSES:
+    def _readmit(self, name: str, connection: Connection) -> Student:
+        student = self._students[name.casefold()]
+        self._suspend(student.connection, "you have connected again")
+        student.connection = connection
+        self._post(Back(student.name, connection.number))
+        return student
+
+    def _begin_session(
+        self, name: str, hello: frames.Hello, connection: Connection
+    ) -> Student:
+        replaced = self._owner_of(hello.replaces, hello.token)
+        student = self._students.get(name.casefold())
+        if student is None:
+            student = self._students[name.casefold()] = Student(name, hello, connection)
+            if replaced is not None:
+                student.usage = replaced.usage
+        else:
+            student.count_call(b"")
+            self._evict(student, hello, connection)
+            student.hello = hello
+            student.connection = connection
+        old_name = "" if replaced is None or replaced is student else replaced.name
+        self._post(Arrived(student.name, connection.number, old_name))
+        return student
+
+    def _evict(self, student: Student, hello: frames.Hello, new: Connection) -> None:
+        """End a student's earlier session; warn both if they may be two people."""
+        earlier = student.hello
+        is_rerun = bool(hello.replaces) and hello.replaces == earlier.session
+        is_elsewhere = student.connection.is_open and hello.process != earlier.process
+        if is_rerun or (hello.name == earlier.name and not is_elsewhere):
+            reason = "you have joined again, so this is no longer your node"
+            self._dismiss(student.connection, reason, is_expected=True)
+            return
+        name = admission.clean_name(hello.name)
+        reason = (
+            f"this account has joined again as {name}, and that guest has your seat: "
+            "if it was not you, join under another name"
+        )
+        self._dismiss(student.connection, reason)
+        new.notify(
+            f"you have taken the seat of {student.name}, another guest of this "
+            "account: if that was not you, one of you must choose another name"
+        )
+
+    def _owner_of(self, session: bytes, token: bytes) -> Student | None:
+        """Return the student who has this session on the laptop with this token."""
+        for student in self._students.values() if session else ():
+            is_hers = hmac.compare_digest(student.hello.session, session)
+            if is_hers and hmac.compare_digest(student.hello.token, token):
+                return student
+        return None
+
+    def _require_code(self, hello: frames.Hello, host: str) -> None:
+        if self._guesses[host] >= MAX_GUESSES and not self._is_known(hello.token):
             reason = "too many wrong codes came from your address: wait for a minute"
             raise ClusterError(reason)
-        if not hmac.compare_digest(code.encode(), self._code.encode()):
+        if not hmac.compare_digest(hello.code.encode(), self._code.encode()):
             self._guesses[host] += 1
             reason = "that is not this room's code: copy it from the projector"
             raise ClusterError(reason)
 
-    def _require_place(self, name: str, token: bytes) -> None:
-        if (owner := self._students.get(name.casefold())) is not None:
-            if hmac.compare_digest(owner.token, token):
-                return
+    def _is_known(self, token: bytes) -> bool:
+        tokens = (student.hello.token for student in self._students.values())
+        return any(hmac.compare_digest(known, token) for known in tokens)
+
+    def _require_place(self, name: str, hello: frames.Hello) -> None:
+        owner = self._students.get(name.casefold())
+        if hello.is_back:
+            self._require_session(owner, hello)
+        elif owner is None:
+            self._require_new_place(name, self._owner_of(hello.replaces, hello.token))
+        elif not hmac.compare_digest(owner.hello.token, hello.token):
             reason = (
                 f"the name {owner.name} is taken: choose another, or ask the lecturer "
                 "to remove it if it was yours on another laptop"
             )
-        elif self._is_locked:
-            reason = "the room is closed to newcomers: ask the lecturer to unlock it"
-        elif len(self._students) >= MAX_STUDENTS:
+            raise ClusterError(reason)
+
+    def _time_to_turn(self, name: str, hello: frames.Hello) -> float:
+        """Return how long a student must wait to arrive again, under any name."""
+        latest_s = self._arrived_s.get(name.casefold(), 0.0)
+        if (replaced := self._owner_of(hello.replaces, hello.token)) is not None:
+            latest_s = max(latest_s, self._arrived_s[replaced.name.casefold()])
+        return latest_s + REJOIN_S - time.monotonic()
+
+    def _require_session(self, owner: Student | None, hello: frames.Hello) -> None:
+        if owner is None:
+            reason = "the lecturer has removed you from the room while you were away"
+        elif owner is not self._owner_of(hello.session, hello.token):
+            reason = f"another guest has joined as {owner.name} while you were away"
+        elif owner.connection.dismissal:
+            reason = owner.connection.dismissal
+        else:
+            return
+        raise ClusterError(reason)
+
+    def _require_new_place(self, name: str, replaced: Student | None) -> None:
+        others = [other for other in self._students.values() if other is not replaced]
+        alike = [other for other in others if admission.look_alike(name, other.name)]
+        if alike:
+            reason = f"the name {name} looks like {alike[0].name}: choose another"
+        elif self._is_locked and replaced is None:
+            reason = LOCKED
+        elif len(others) >= MAX_STUDENTS:
             reason = f"the room is full: it takes at most {MAX_STUDENTS} students"
         else:
             return
@@ -359,10 +472,13 @@ class RoomServer:
         if self._requests[number] > frames.MAX_CALLS:
             reason = f"more than {frames.MAX_CALLS} of your calls have not ended"
             raise LimitExceeded(reason)
-        student.store_call(request.arguments)
-        args = load_value(request.arguments, self._classes)
-        args = args if isinstance(args, tuple) else (args,)
-        self._post(Requested(student.name, number, request.request, request.verb, args))
+        student.count_call(request.arguments)
+        args: tuple[Any, ...] = ()
+        if request.verb not in READ_ONLY_METHODS:
+            shown = student.load_shown(request.arguments, self._classes)
+            args = shown if isinstance(shown, tuple) else (shown,)
+        call = request.request, request.verb, args, student.usage.has_omissions
+        self._post(Requested(student.name, number, *call))
 
     async def _beat_forever(self) -> None:
         beats_per_period = round(GUESS_PERIOD_S / frames.HEARTBEAT_S)
@@ -372,15 +488,17 @@ class RoomServer:
                 self._guesses.clear()
             for student in self._students.values():
                 if student.connection.is_open:
-                    self._beat(student.connection)
+                    self._beat(student)
                 elif self.is_vacant(student.name):  # as after a restart by churn
                     self._post(Left(student.name, student.connection.number))
 
-    def _beat(self, connection: Connection) -> None:
+    def _beat(self, student: Student) -> None:
         try:
-            connection.beat()
+            student.connection.beat()
         except LimitExceeded as error:
-            self._dismiss(connection, str(error))
+            may_return = isinstance(error, GuestSilent) and student.hello.session
+            end = self._suspend if may_return else self._dismiss
+            end(student.connection, str(error))
 
 
 def _roster_input(nodes: dict[int, tuple[str, Contact]]) -> frames.Input:

@@ -10,6 +10,7 @@ import sys
 from collections.abc import Iterable, Iterator, Mapping
 from enum import Enum
 from functools import partial
+from inspect import isabstract
 from typing import Any, cast
 
 import msgspec
@@ -53,11 +54,14 @@ def _modules_of(protocol_class: type[Any]) -> Iterator[Any]:
 
 
 def _is_data_class(value: Any) -> bool:
-    if not isinstance(value, type):
+    """Return whether this is a concrete class, whose instances are plain data."""
+    if not isinstance(value, type) or value is msgspec.Struct or isabstract(value):
         return False
+    if issubclass(value, Enum):  # to call one without members would create a class
+        return bool(value.__members__)
     is_named_tuple = issubclass(value, tuple) and hasattr(value, "_fields")
     is_record = is_named_tuple or dataclasses.is_dataclass(value)
-    return is_record or issubclass(value, msgspec.Struct | Enum)
+    return is_record or issubclass(value, msgspec.Struct)
 
 
 def dump_value(value: Any, max_bytes: int) -> bytes:
@@ -158,6 +162,29 @@ def _build(kind: Any, fields: Iterable[Any]) -> Any:
         return convert(named, kind)
     tags = [] if config.tag is None else [config.tag]
     return convert([*tags, *named.values()], kind)
+
+
+def size_in_memory(value: Any) -> int:
+    """Return the bytes of a loaded value, which can far exceed those of its data."""
+    size_bytes = 0
+    todo = [value]
+    while todo:
+        part = todo.pop()
+        size_bytes += sys.getsizeof(part)
+        todo += _parts_of(part)
+    return size_bytes
+
+
+def _parts_of(value: Any) -> Iterable[Any]:
+    if isinstance(value, tuple | list | set | frozenset):
+        return value
+    if isinstance(value, dict):
+        return (*value, *value.values())
+    if isinstance(value, msgspec.Struct):
+        return msgspec.structs.astuple(value)
+    if dataclasses.is_dataclass(value):
+        return [getattr(value, field.name) for field in dataclasses.fields(value)]
+    return ()
 
 
 def convert(value: Any, kind: Any) -> Any:

@@ -34,9 +34,16 @@ from p2pkit.cluster.room.values import (
 )
 from p2pkit.core import ClusterError, Contact, Crashed, Operation, P2PError, Record
 from p2pkit.core._proxies.values import NotSerializable, truncate
-from p2pkit.core.driver import DropWarnings
+from p2pkit.core.driver import DropWarnings, NodeTimer
 from p2pkit.core.error_reports import running_line
 from p2pkit.faults import Plan
+
+GRACE_S = 3.0
+"""How long a node's timers and calls wait after a gap. If the gap was the lecturer's,
+the classmates are back by then, and the node does not take them for dead."""
+
+STUCK_S = 3.0
+"""If one input has taken this long, her class caused the silence, not the network."""
 
 _log = logging.getLogger("p2pkit")
 
@@ -49,6 +56,11 @@ class OwnCall(NamedTuple):
     kwargs: dict[str, Any]
     mismatches: tuple[Any, ...]
     future: Future[Any]
+    request: frames.Request
+
+
+class _Gap:
+    """Stands between the inputs of two connections."""
 
 
 class _Interrupted(BaseException):
@@ -61,6 +73,7 @@ class Worker:
     `on_crash` gets the error of her class. `seated` completes with her first node, and
     `joined` with its bootstrap. `me` and `roster` are the latest from the room.
     `own_calls` has her calls that have not ended, by the number of their request.
+    `is_away` is true from a gap in the network until her node goes on.
     """
 
     def __init__(
@@ -77,12 +90,18 @@ class Worker:
         self.own_calls: dict[int, OwnCall] = {}
         self.messages = MessageLog()
         self.is_alive = False
+        self.is_away = False
+        self._life = 0  # see `frames.Start`
+        self._begun: set[int] = set()  # of `own_calls`
+        self._grace: NodeTimer | None = None
         self._name = name
         self._protocol_class: Any = protocol_class
         self._classes = classes_of(protocol_class)
         self._send = send
         self._on_crash = on_crash
-        self._inputs: queue.SimpleQueue[frames.Input | None] = queue.SimpleQueue()
+        self._inputs: queue.SimpleQueue[frames.Input | _Gap | None] = (
+            queue.SimpleQueue()
+        )
         self._population: Population | None = None
         self._drop_warnings = DropWarnings()
         self._reporter: Reporter | None = None
@@ -101,6 +120,20 @@ class Worker:
         """Return the latest reading of her node, in any thread; None if it is dead."""
         reporter = self._reporter
         return reporter.latest() if reporter else None
+
+    def bridge_gap(self) -> bool:
+        """Keep the node for the next connection; return False if it cannot go on."""
+        began_s = self._began_s
+        is_stuck = began_s is not None and time.monotonic() > began_s + STUCK_S
+        if is_stuck or not self._life:
+            return False
+        self._inputs.put(_Gap())
+        return True
+
+    def withdraw(self, request: int) -> None:
+        """Forget a call of hers, unless it has begun."""
+        if request not in self._begun:
+            self.own_calls.pop(request, None)
 
     def stop(self) -> str:
         """End the thread; return where her code was if it had to be interrupted."""
@@ -137,6 +170,9 @@ class Worker:
             frame = self._inputs.get(timeout=reporter.wait_s() if reporter else None)
         except queue.Empty:
             frame = None
+        if isinstance(frame, _Gap):
+            self._on_gap()
+            return
         self._began_s = time.monotonic()
         answer = None if frame is None or self._is_stopped else self._handle(frame)
         if self._reporter and (report := self._reporter.take()):
@@ -149,6 +185,8 @@ class Worker:
 
     def _handle(self, frame: frames.Input) -> frames.Answer:
         match task := frame.task:
+            case frames.Start(life=life) if life and life == self._life:
+                self._resume(frame, task.nodes)
             case frames.Start():
                 self._start(frame, task)
             case frames.Roster(nodes):
@@ -162,6 +200,8 @@ class Worker:
                     request,
                     f"{printable(reason)}: wait for the lecturer, or join again",
                 )
+            case frames.Heartbeat(wants_report=True) if self._reporter is not None:
+                self._reporter.hurry()
             case frames.Halt():
                 self._halt()
                 _log.warning("the lecturer has crashed or restarted your node")
@@ -171,7 +211,35 @@ class Worker:
         self.messages.note(task, answer)
         return answer
 
+    def _on_gap(self) -> None:
+        if self._grace is not None:
+            self._grace.cancel()
+        if not self.is_away:
+            self.is_away = True
+            _log.warning(
+                "the connection to the room is away; your node keeps its state, and "
+                "reconnects by itself"
+            )
+
+    def _resume(self, frame: frames.Input, nodes: int) -> None:
+        """Go on with the node at a new seat, which lacks its timers and reports."""
+        assert self._population is not None
+        self._driver.begin(frame)
+        self._driver.set_timers_again(GRACE_S)
+        self._grace = self._driver.after(GRACE_S, self._end_gap)
+        self._reporter = Reporter(self._population.nodes[self._name].protocol, nodes)
+
+    def _end_gap(self) -> None:
+        self.is_away = False
+        _log.warning("the connection to the room is back")
+        for request, call in list(self.own_calls.items()):
+            if request not in self._begun:
+                self._send(call.request)
+
     def _start(self, frame: frames.Input, start: frames.Start) -> None:
+        if self._population is not None:  # it was restarted during a gap
+            self._halt()
+        self.is_away = False
         kind = self._protocol_class
         self.me = convert(load_value(start.me, self._classes), Contact)
         config = _config_of(kind, load_value(start.settings, self._classes))
@@ -183,6 +251,7 @@ class Worker:
         self._population = population
         protocol = population.nodes[self._name].protocol
         self._reporter = Reporter(protocol, start.nodes)
+        self._life = start.life
         self.is_alive = True
         with suppress(InvalidStateError):  # she has had an earlier node
             self.seated.set_result(None)
@@ -203,14 +272,19 @@ class Worker:
                 operation.then(partial(self._on_end, number, dump_exactly))
                 if verb == "bootstrap":
                     operation.then(self._on_joined)
-            case frames.Granted(number, request) if request not in self.own_calls:
-                error = "ClusterError", "the node that was called has ended"
-                driver.record(frames.Returned(number, error=error))
             case frames.Granted(number, request):
-                call = self.own_calls[request]
-                operation = self._call(*call[:4], frame.cause)
-                operation.then(partial(self._on_end, number, dump_or_describe))
-                operation.then(partial(self._on_own_end, request))
+                self._begin_own(number, request, frame.cause)
+
+    def _begin_own(self, number: int, request: int, cause: int) -> None:
+        call = self.own_calls.get(request)
+        if call is None or request in self._begun:
+            error = "ClusterError", "her laptop has given up this call"
+            self._driver.record(frames.Returned(number, error=error))
+            return
+        self._begun.add(request)
+        operation = self._call(*call[:4], cause)
+        operation.then(partial(self._on_end, number, dump_or_describe))
+        operation.then(partial(self._on_own_end, request))
 
     def _call_for_room(self, verb: str, arguments: bytes, cause: int) -> Any:
         try:
@@ -254,7 +328,9 @@ class Worker:
 
     def _on_own_end(self, request: int, operation: Operation[Any]) -> None:
         def complete() -> None:
-            if (call := self.own_calls.pop(request, None)) is None:
+            call = self.own_calls.pop(request, None)
+            self._begun.discard(request)
+            if call is None:
                 return
             if operation.error is None:
                 call.future.set_result(operation.result)
@@ -278,7 +354,7 @@ class Worker:
             self._on_crash(crash_error(self._name, record.event))
 
     def _halt(self) -> None:
-        self.is_alive = False
+        self.is_alive = self.is_away = False
         self._reporter = None
         if (population := self._population) is not None:
             self._population = None
@@ -288,6 +364,7 @@ class Worker:
                 self._fail(request, "your node is dead: the lecturer has ended it")
 
     def _fail(self, request: int, reason: str) -> None:
+        self._begun.discard(request)
         if (call := self.own_calls.pop(request, None)) is not None:
             call.future.set_exception(ClusterError(reason))
 

@@ -1,7 +1,8 @@
 """A process that stands for a lecturer's or a student's machine.
 
 A test starts it in a network namespace or under Wine, and has it run the functions of
-this module. It has one room or guest at a time, and ends when its input closes.
+this module. It has one room, guest or crowd of guests at a time, and ends when its
+input closes.
 """
 
 import logging
@@ -18,7 +19,7 @@ from pathlib import Path
 from typing import Any, Self
 
 from p2pkit import Guest, Room, check, textbook
-from p2pkit.core import ClusterError
+from p2pkit.core import ClusterError, Event
 from tests.support import leaks
 
 ROOT = Path(__file__).parents[3]
@@ -90,6 +91,7 @@ def until(condition: Callable[[], object]) -> None:
 # The rest runs in the process.
 
 _current: Any = None  # its room or guest
+_crowd: list[Guest] = []
 _warnings: queue.SimpleQueue[str] = queue.SimpleQueue()
 
 
@@ -97,6 +99,10 @@ class Loops(textbook.Kademlia):
     def spin(self) -> None:
         while True:
             pass
+
+
+class Noted(Event, frozen=True):
+    value: Any
 
 
 def class_named(name: str) -> Any:
@@ -123,7 +129,33 @@ def join(address: str, code: str, name: str, class_name: str) -> tuple[str, int]
     return _current.address
 
 
+def join_crowd(address: str, code: str, names: list[str], class_name: str) -> None:
+    leave()
+    _crowd.extend(Guest(address, code, name, class_named(class_name)) for name in names)
+
+
+def crowd_puts() -> list[Any]:
+    """Let each guest store its name, and return the keys."""
+    return [guest.put(guest.name) for guest in _crowd]
+
+
+def crowd_gets(keys: list[Any]) -> list[Any]:
+    return [guest.get(key) for guest, key in zip(_crowd, keys, strict=True)]
+
+
+def stored_keys() -> set[Any]:
+    """Return the keys that the guest's own Kademlia node has."""
+    return set(_current._worker._population.nodes[_current.name].protocol.values)
+
+
+def read_room() -> None:
+    """Read what the guests have reported, as the lecturer's cells would."""
+    _current.snapshot(details=True)
+
+
 def leave() -> None:
+    while _crowd:
+        _crowd.pop().close()
     if _current is not None:
         _current.close()
     while not _warnings.empty():

@@ -1,12 +1,15 @@
 """A guest reaches only the room's nodes, and no frame ends or bloats the room."""
 
+import enum
 import os
 import random
 import socket
 import ssl
+import time
 from collections import deque
 from contextlib import ExitStack, suppress
 from itertools import count
+from types import SimpleNamespace
 
 import msgspec
 import psutil
@@ -14,11 +17,12 @@ import pytest
 
 from p2pkit import still, textbook
 from p2pkit.classroom.labs.lab2_search import Query
-from p2pkit.cluster.room import frames, server
+from p2pkit.cluster.room import admission, frames, server
 from p2pkit.cluster.room.looks import checked_look
-from p2pkit.cluster.room.values import classes_of, dump_value, load_value
+from p2pkit.cluster.room.values import classes_of, dump_value, load_exactly, load_value
 from p2pkit.cluster.telemetry.default_drawing import Attributes
 from p2pkit.core import (
+    ClusterError,
     Contact,
     Crashed,
     Edge,
@@ -29,12 +33,13 @@ from p2pkit.core import (
     parse_address,
 )
 from p2pkit.core._proxies.effects import Emitted, Sent, TimerCanceled, TimerSet
-from p2pkit.core._proxies.values import NotSerializable
+from p2pkit.core._proxies.values import Instance, NotSerializable, dump
 from p2pkit.core.addresses import OUTSIDE_CLUSTER
 from p2pkit.core.description import Description, Drawing, Key, Look, Trail
 from p2pkit.textbook.kademlia import FindNode, Ping, Store
 from tests.classroom.labs.solved_classes import solved
-from tests.cluster.room.hall import hall_of
+from tests.cluster.room.hall import RawGuest, hall_of
+from tests.cluster.room.machine import Loops, Machine, Noted, open_room, read_room
 
 KADEMLIA = textbook.Kademlia
 
@@ -59,6 +64,92 @@ def test_values_keep_their_classes_and_others_become_plain():
 
     assert loaded == [*value, (3,), [0, 1]]
     assert [type(part) for part in loaded[:3]] == [Id, Contact, Look]
+
+
+def test_a_value_cannot_create_a_class(monkeypatch):
+    monkeypatch.setattr(textbook.kademlia, "Enum", enum.Enum, raising=False)
+    monkeypatch.setattr(textbook.kademlia, "Base", enum.Enum("Base", []), raising=False)
+
+    for name in "Enum", "Base":
+        data = dump(Instance(name, ["Made", "A B"]))
+        with pytest.raises(NotSerializable, match=f"no class {name}"):
+            load_exactly(data, classes_of(KADEMLIA))
+
+
+@pytest.mark.parametrize(
+    "name", ["\u3164", "\u115f\u1160", "\uffa0", "Mia\ufe0f", "M\u034fia", "Mia\u200b"]
+)
+def test_a_name_with_an_invisible_character_is_refused(name):
+    with pytest.raises(ClusterError, match=r"invisible|cannot be a name"):
+        admission.clean_name(name)
+
+
+@pytest.mark.parametrize(
+    ("name", "other", "are_alike"),
+    [
+        ("Mia", "\u041c\u0456\u0430", True),
+        ("Tom", "\u03a4\u03bfm", True),
+        ("Zo\u00eb", "Zo\u0451", True),
+        ("Ali", "AIi", True),
+        ("O'Neil", "O\u2019Neil", True),
+        ("Ali", "All", False),
+        ("Zo\u00eb", "Zoe", False),
+        ("Mia", "\u041c\u0438\u044f", False),
+        ("Student 1", "Student 10", False),
+    ],
+)
+def test_names_are_compared_as_they_look(name, other, are_alike):
+    assert admission.look_alike(name, other) == are_alike
+
+
+@on_sockets
+@pytest.mark.skipif(not hasattr(psutil, "RLIMIT_AS"), reason="needs a cap on memory")
+@pytest.mark.parametrize("span_s", [2, pytest.param(60, marks=pytest.mark.thorough)])
+@pytest.mark.timeout(180)
+def test_the_largest_values_add_at_most_64_mib(tmp_path, span_s):
+    # Each of these sets takes 3 bytes in a frame, and over 200 in memory.
+    bulky = [set() for _ in range(21_800)]
+    value = dump_value(bulky, frames.MAX_VALUE_BYTES)
+    event = dump_value(Noted(bulky), frames.MAX_VALUE_BYTES)
+    state = dump_value({"sets": bulky}, frames.MAX_VALUE_BYTES)
+    with Machine.start([], tmp_path / "lecturer") as lecturer:
+        address, code = lecturer.run(open_room, "Loops", 3)
+        room = SimpleNamespace(address=address, code=code, protocol_class=Loops)
+        lecturer.run(read_room)
+        parent = psutil.Process(lecturer.pid)
+        processes = [parent, *parent.children(recursive=True)]
+        for process in processes:
+            cap_bytes = process.memory_info().vms + (512 << 20)
+            process.rlimit(psutil.RLIMIT_AS, (cap_bytes, cap_bytes))
+
+        def used_bytes():
+            return sum(process.memory_info().rss for process in processes)
+
+        before_bytes = used_bytes()
+        added_bytes = []
+        notices = ""
+        end_s = time.monotonic() + span_s
+        with RawGuest(room, "Raw") as raw:
+            raw.send(frames.Answer([frames.Returned(raw.take_seat().call, b"\xc0")]))
+            for request in count():
+                task = raw.read().task
+                effects = [Emitted(event)]
+                if isinstance(task, frames.Granted):
+                    effects.append(frames.Returned(task.call, value))
+                elif isinstance(task, frames.Notice):
+                    notices += task.text
+                elif request < 100:  # more would get her dropped
+                    raw.send(frames.Request(request, "put", value))
+                raw.send(frames.Report(details=state))
+                raw.send(frames.Answer(effects))
+                if isinstance(task, frames.Granted):
+                    lecturer.run(read_room)
+                added_bytes.append(used_bytes() - before_bytes)
+                is_full = "trace gets no" in notices and "history gets no" in notices
+                if is_full and time.monotonic() > end_s:
+                    break
+
+    assert max(added_bytes) <= 64 << 20
 
 
 @on_sockets
@@ -245,7 +336,7 @@ def test_fuzzed_frames_leave_the_room_running_in_bounded_memory(connections, cap
                         break
                     inputs += 1
                     raw.sock.sendall(fuzzer.frames())
-                room.snapshot(details=True)
+                room.run.snapshot(details=True)  # without waiting for its report
             feed.take(0)
 
         hall.until(lambda: [node.state for node in room.students[2:]] == ["dead"] * 4)

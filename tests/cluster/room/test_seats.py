@@ -8,7 +8,7 @@ from dataclasses import dataclass
 import pytest
 
 from p2pkit import Guest, Room, protocols, textbook
-from p2pkit.cluster.room import frames, server
+from p2pkit.cluster.room import connection, frames, reporter, server
 from p2pkit.core import (
     ClusterError,
     Message,
@@ -66,6 +66,16 @@ class Edited(Writer):
 
     def own_method(self):
         return {Note("kept as it is")}
+
+
+class Counts(Writer):
+    def __init__(self, ctx, config):
+        super().__init__(ctx, config)
+        self.received = 0
+
+    def receive(self, sender, message):
+        self.received += 1
+        self.ctx.send(sender, message)
 
 
 class Raises(Writer):
@@ -144,6 +154,31 @@ def test_the_lecturer_gets_a_students_result_as_it_is_or_an_error(hall):
     with pytest.raises(P2PError, match="a range cannot be sent"):
         hall.room["Ada"].make("odd")
     assert (ada.make("long"), ada.make("odd")) == (bytes(99_000), range(3))
+
+
+def test_an_explicit_read_of_her_state_is_current(hall, monkeypatch):
+    monkeypatch.setattr(reporter, "REPORT_S", 3600)
+    ada = hall.join("Ada", Counts)
+    room = hall.room
+    reads = [
+        room["Ada"].inspect,
+        lambda: room.details(0),
+        lambda: room.snapshot(details=True).nodes[0].details,
+    ]
+
+    for count, read in enumerate(reads * 2, 1):
+        room[1].write(ada.address, "one more")
+        hall.until(lambda count=count: len(room[1].read()) == count)
+        assert read()["received"] == count
+
+
+def test_she_still_hears_a_peer_after_more_messages_than_may_wait(hall):
+    ada = hall.join("Ada")
+    batch = connection.MAX_QUEUED_PER_SENDER // 2
+
+    for total in range(batch, 5 * batch, batch):
+        hall.room.call_many([(1, "write", (ada.address, "hello"))] * batch)
+        hall.until(lambda total=total: len(ada.read()) == total)
 
 
 def test_churn_does_not_revive_or_blame_an_absent_student(hall):

@@ -1,7 +1,9 @@
 """A room works for laptops that are isolated, behind NATs, and 40 ms away."""
 
+import threading
 import time
 from contextlib import ExitStack
+from functools import partial
 
 import pytest
 
@@ -11,11 +13,15 @@ from tests.cluster.room.machine import (
     LIMIT_S,
     call_all,
     converge,
+    crowd_gets,
+    crowd_puts,
     join,
+    join_crowd,
     leave,
     next_warning,
     open_room,
     read_all,
+    stored_keys,
     until,
 )
 from tests.cluster.room.wifi import (
@@ -186,13 +192,14 @@ def test_the_solution_of_lab_4_stores_and_finds_a_value(wifi):
         pytest.param("Ada", True, marks=pytest.mark.thorough),
     ],
 )
-def test_a_laptop_without_a_link_is_a_crashed_node_until_it_joins_again(
+def test_a_laptop_without_a_link_is_down_until_the_link_is_back(
     wifi, name, is_back_early
 ):
     join_as = open_for(wifi, "Kademlia", 4)
     seat = join_as(name)
     join_as("Cleo")
     laptop = wifi.laptops[name]
+    before = laptop.put("before")
 
     wifi.set_link(name, "down")
 
@@ -202,13 +209,41 @@ def test_a_laptop_without_a_link_is_a_crashed_node_until_it_joins_again(
     if is_back_early:
         wifi.set_link(name, "up")
     key = wifi.laptops["Cleo"].put("meanwhile")
-    assert "counts as crashed until you join again" in laptop.run(next_warning)
+    assert "reconnects by itself" in laptop.run(next_warning)
     assert time.monotonic() - began_s < 30  # at most 15 s on an idle machine
-    with pytest.raises(ClusterError, match="join again"):
-        laptop.get(key)
     wifi.set_link(name, "up")
-    assert join_as(name) == seat
     assert laptop.get(key) == b"meanwhile"
+    assert laptop.run(stored_keys) >= {before}
+    assert wifi.lecturer.run(read_all, "state")[name] == "alive"
+    assert join_as(name) == seat
+
+
+@pytest.mark.thorough
+@pytest.mark.timeout(900)
+def test_forty_guests_lose_no_value_in_gaps_on_either_side(wifi):
+    _, code = wifi.lecturer.run(open_room, "Kademlia", 42, k=3, listen=wifi.listen)
+    names = {
+        name: [f"{name} {number}" for number in range(10)] for name in wifi.laptops
+    }
+    for name, laptop in wifi.laptops.items():
+        laptop.run(join_crowd, wifi.address, code, names[name], "Kademlia")
+    wifi.lecturer.run(converge, "connected")
+    keys = {name: laptop.run(crowd_puts) for name, laptop in wifi.laptops.items()}
+    author = dict(zip(names, reversed(names), strict=True))
+    values = [[text.encode() for text in names[author[name]]] for name in names]
+
+    for gap_s in 8, 30, 90:
+        for set_link in wifi.set_lecturers_link, partial(wifi.set_link, "Ben"):
+            set_link("down")
+            threading.Event().wait(gap_s)  # the gap itself, not a wait for a condition
+            assert wifi.lecturer.run(read_all, "state")["Ben 0"] == "dead"
+            set_link("up")
+
+            until(lambda: {*wifi.lecturer.run(read_all, "state").values()} == {"alive"})
+            found = wifi.on_laptops(
+                lambda name, laptop: laptop.run(crowd_gets, keys[author[name]])
+            )
+            assert found == values, f"after {gap_s} s of {set_link}"
 
 
 @pytest.mark.parametrize(

@@ -116,6 +116,10 @@ class Wifi:
         if state == "up":
             self._wait_for_link(name)
 
+    def set_lecturers_link(self, state: str) -> None:
+        """Set the lecturer's Wi-Fi ``up`` or ``down``."""
+        run_script(self._outer, f"ip link set br0 {state}")
+
     def on_laptops(self, function: Callable[[str, Machine], Any]) -> list[Any]:
         """Call a function for all laptops at once, with the name and the machine."""
         with ThreadPoolExecutor(len(self.laptops)) as pool:
