@@ -27,7 +27,7 @@ def test_the_first_example_runs():
 
 def test_the_plan_runs(strict_log):
     strict_log.allow("^the lecturer has")
-    scope = {"__name__": "example"}
+    scope = {"__name__": "example", "input": lambda _: "Mia"}
     try:
         for example in PLAN:
             source = example.replace(f"listen={ADDRESS}", 'listen="127.0.0.1:0"')
