@@ -223,6 +223,7 @@ def _lock(out: Path, context: typer.Context) -> None:
 
 
 def _explain(folder: GradesFolder, student: str, only: Sequence[str]) -> None:
+    from p2pkit.classroom.grading.earlier import EarlierGrades
     from p2pkit.classroom.grading.feedback import explanation
 
     keys = sorted({*folder.histories, *folder.overrides, *folder.chooser.ignored})
@@ -230,8 +231,9 @@ def _explain(folder: GradesFolder, student: str, only: Sequence[str]) -> None:
     keys = [key for key in keys if not only or key[1] in only]
     if not keys:
         fail(f"{folder.path} has no such grade of {student!r}: see its report.txt")
+    earlier = EarlierGrades(folder.path)
     for key in keys:
         final = folder.grade(*key)
         say(f"{key[1]}: {key[0]}")
-        for line in [*explanation(final), *final.comments]:
+        for line in [*explanation(final), *final.comments, *earlier.explanation(final)]:
             say(f"  {printable(line)}")

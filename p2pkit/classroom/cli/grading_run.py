@@ -14,6 +14,7 @@ from p2pkit.classroom.cli.course import (
 from p2pkit.classroom.grading.attempts import Attempt, Download
 from p2pkit.classroom.grading.batch import Batch, Outcome, Task
 from p2pkit.classroom.grading.downloads import Remark
+from p2pkit.classroom.grading.earlier import EarlierGrades
 from p2pkit.classroom.grading.folder import UNGRADED, GradesFolder
 from p2pkit.classroom.grading.gradebook import Grade
 from p2pkit.classroom.grading.grader import Policy, key_of
@@ -55,6 +56,7 @@ class GradingRun:
         self.outcomes: list[Outcome] = []
         self.grades: list[Grade] = []
         self._old_remarks: set[str] = set()
+        self._earlier = EarlierGrades(folder.path)
 
     def read(
         self,
@@ -72,6 +74,7 @@ class GradingRun:
             for path, of_path in remarks.items()
         }
         self.folder.take(attempts, downloads, lines)
+        self._earlier.save()  # they may be from the tables, which this run replaces
         for path in ledger.repaired:
             warn(f"{path} was changed or damaged, and is restored from its download")
 
@@ -102,7 +105,11 @@ class GradingRun:
             self._finish()
 
     def summarize(self, *, has_downloads: bool) -> None:
-        """Print what is new or open, and the totals; exit if nothing was graded."""
+        """Print what is new, changed or open; exit if nothing was graded."""
+        if changes := self._earlier.update(self.grades):
+            say("Changed grades:")
+        for line in changes:
+            say(printable(line))
         ran = [
             outcome for outcome in self.outcomes if not outcome.record.result.refused
         ]
