@@ -17,6 +17,7 @@ from p2pkit.classroom.grading.migration import OldDecisions
 from p2pkit.classroom.grading.platforms import COLUMNS, Label
 from p2pkit.classroom.grading.register import Register
 from p2pkit.classroom.grading.settings import Settings
+from p2pkit.classroom.grading.spares import first_by_name
 from p2pkit.classroom.grading.times import upload_number
 from p2pkit.classroom.lab_files.tables import plain_word
 
@@ -45,7 +46,7 @@ class Assignments:
         self.register = register
         self.settings = settings
         self._files: dict[str, list[tuple[Attempt, Sighting]]] = defaultdict(list)
-        for attempt in attempts:
+        for attempt in first_by_name(attempts):
             for sighting in attempt.sightings:
                 if sighting.download in downloads:
                     self._files[sighting.download].append((attempt, sighting))

@@ -37,6 +37,10 @@ class Sighting(msgspec.Struct, frozen=True, order=True):
     download: str = ""  # see `download_id`; empty if it is from no platform
     worksheet_s: float = 0.0  # when the worksheet that gave `when` was saved
     rivals: tuple[str, ...] = ()  # different notebooks that it beat only by its name
+    # Of a submission with several notebooks: how many of them have a better name, and
+    # if any has, the SHA-256 of the first; see `spares`
+    place: int = 0
+    beside: str = ""
 
 
 class Attempt(msgspec.Struct, frozen=True):
@@ -51,6 +55,7 @@ class Attempt(msgspec.Struct, frozen=True):
     is_group: bool = False  # whether its label names a group
     disputed: tuple[str, ...] = ()  # students whom only some of the newest exports name
     first_team: tuple[str, ...] = ()  # as the lab's own gradebook first gave it
+    is_untouched: bool = False  # whether it is known to be the handout, without work
 
     @property
     def is_own(self) -> bool:
@@ -97,7 +102,8 @@ def merged(old: Attempt | None, new: Attempt) -> Attempt:
         for sighting in old.sightings
     ]
     sightings = tuple(sorted({*known, *new.sightings}))
-    return structs.replace(old if old.students else new, sightings=sightings)
+    kept = old if old.students else new
+    return structs.replace(kept, sightings=sightings, is_untouched=new.is_untouched)
 
 
 def ignored_ids(attempts: Sequence[Attempt], settings: Settings) -> set[str]:

@@ -165,7 +165,8 @@ class Bindings:
     def _other_attempt(self, row: Override, key: Key) -> str:
         """Describe the attempt that an override is for; empty if it may count."""
         history = self._history(key)
-        contents = {attempt.id: attempt.content for attempt in history.attempts}
+        attempts = (*history.attempts, *history.spares)
+        contents = {attempt.id: attempt.content for attempt in attempts}
         made_for = {*(self.made_for[row.key(*key)] or self._first(history.attempts))}
         if row.attempt:
             made_for = {contents.get(row.attempt, row.attempt)}

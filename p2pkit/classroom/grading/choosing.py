@@ -22,6 +22,7 @@ from p2pkit.classroom.grading.notebooks import Submission
 from p2pkit.classroom.grading.owners import Owners
 from p2pkit.classroom.grading.register import Register, key_of
 from p2pkit.classroom.grading.settings import Pairs, Settings
+from p2pkit.classroom.grading.spares import split_spares
 from p2pkit.classroom.grading.times import (
     UNKNOWN,
     Interval,
@@ -73,6 +74,7 @@ class History(NamedTuple):
     team: tuple[str, ...] = ()
     is_own: bool = True  # false if it counts through a partner or a group
     candidates: tuple[Attempt, ...] = ()  # the one that counts, or those that may
+    spares: tuple[Attempt, ...] = ()  # the other notebooks of the same submissions
 
     @property
     def doubt(self) -> str:
@@ -102,7 +104,7 @@ class Chooser:
     attempts
         All attempts, with their students.
     paired
-        The same, with the times of today's worksheets.
+        Those that are no spares, with the times of today's worksheets.
     uploads
         By id, an attempt's uploads, oldest first.
     left_out, unassigned
@@ -135,11 +137,15 @@ class Chooser:
         self._groups: dict[tuple[str, str], list[Attempt]] = {}
         self._spellings: dict[str, str] = {}
         self._exported: dict[str, float] = defaultdict(float)  # the newest, by lab
-        self._find_uploads()
+        chosen = settings.attempts.keys() - self.ignored_ids
+        standing, spares = split_spares(self.attempts, chosen, self.ignored_ids)
+        self._find_uploads(standing)
         self._group_by_student()
         self.histories: dict[tuple[str, str], History] = {}
         for (student, slug), group in self._groups.items():
             self._add(student, slug, self._pool(group))
+        for spare in sorted(spares, key=lambda spare: spare.id):
+            self._add_spare(spare)
         for slug in pairs:
             for pair in pairs[slug]:
                 self._share(slug, [*map(self.spelling, pair)])
@@ -180,9 +186,9 @@ class Chooser:
             listed |= {(self.spelling(student), lab) for student in others}
         return listed - {*self._groups, *self.ignored}
 
-    def _find_uploads(self) -> None:
+    def _find_uploads(self, standing: list[Attempt]) -> None:
         by_submitter = defaultdict(list)
-        for attempt in self.attempts:
+        for attempt in standing:
             accepted = self.assignments.accepted(attempt)
             is_apart = not accepted and not _is_numbered(attempt)
             key = attempt.lab, attempt.label.platform, attempt.label.text, is_apart
@@ -235,7 +241,10 @@ class Chooser:
         if questions := self.assignments.questions_on(group):
             return _Pool(group, group, group, questions=questions)
         accepted = [attempt for attempt in group if self.assignments.accepted(attempt)]
-        return _Pool(group, accepted, self._comparable(accepted))
+        competing = self._comparable(accepted)
+        if not _are_namesakes(competing):
+            competing = self._comparable(_with_work(accepted))
+        return _Pool(group, accepted, competing)
 
     def _add(self, student: str, slug: str, pool: _Pool) -> None:
         """Record a student's history, and the attempts that count for no student."""
@@ -251,6 +260,12 @@ class Chooser:
                 self._unassign(attempt, f"several different submitters match {student}")
         elif pool.competing:
             self.histories[student, slug] = self._history(student, pool)
+
+    def _add_spare(self, spare: Attempt) -> None:
+        for student in map(self.spelling, spare.students):
+            if history := self.histories.get((student, spare.lab)):
+                spares = (*history.spares, spare)
+                self.histories[student, spare.lab] = history._replace(spares=spares)
 
     def _history(self, student: str, pool: _Pool) -> History:
         """Return the marked or else the latest attempt, unless something is open."""
@@ -290,7 +305,8 @@ class Chooser:
             if _have_different_files(pool.eligible):
                 yield "of the marked attempts, the student's own counts"
             return
-        if assumed := [*self._assumptions(counts, pool.competing, pool.eligible)]:
+        accepted = _with_work(pool.eligible)
+        if assumed := [*self._assumptions(counts, pool.competing, accepted)]:
             yield "; ".join([*assumed, SETTLE])
         if remark := self.worksheets.remark(counts, self._uploads(evidence)):
             yield remark
@@ -537,6 +553,11 @@ def _highest(items: list[T], key: Callable[[T], Any]) -> list[T]:
     """Return the items with the highest key, and those without a key."""
     best = max(filter(None, map(key, items)), default=None)
     return [item for item in items if not key(item) or key(item) == best]
+
+
+def _with_work(attempts: list[Attempt]) -> list[Attempt]:
+    """Return the attempts that are not the untouched handout, if there are any."""
+    return [attempt for attempt in attempts if not attempt.is_untouched] or attempts
 
 
 def _own_first(attempts: list[Attempt]) -> list[Attempt]:

@@ -160,9 +160,11 @@ class GradesFolder:
         ]
         is_groups_file = bool(counts and len(counts.students) > 1)
         attempts = (*history.attempts, *self.chooser.ignored.get((student, slug), ()))
+        descriptions = [self._describe(attempt, history) for attempt in attempts]
+        descriptions += map(self._describe_spare, history.spares)
         return structs.replace(
             grade,
-            attempts=tuple(self._describe(attempt, history) for attempt in attempts),
+            attempts=tuple(descriptions),
             lapsed=tuple(lapsed),
             is_joint=is_groups_file
             or len({attempt.content for attempt in team if attempt}) <= 1,
@@ -315,12 +317,25 @@ class GradesFolder:
             state += f", with the time of {first}, an earlier upload of the same file"
         if attempt.id in self.chooser.left_out:
             state += ", since it came with another assignment"
-        if attempt.id in self.chooser.ignored_ids:
-            state += ", since the teacher marked it as ignored"
+        state += self._remarks_on(attempt)
         if uploads := self._uploads(attempt):
             state += f"; this file was uploaded {' and '.join(uploads)}"
+        if history.spares:
+            state += f"; its file is {attempt.path.name}"
         who = " and ".join(attempt.students)
         return f"attempt {attempt.id}, submitted by {who} {when}: {state}"
+
+    def _describe_spare(self, spare: Attempt) -> str:
+        who = " and ".join(spare.students)
+        return (
+            f"attempt {spare.id}, submitted by {who} beside another notebook: it does "
+            f"not count{self._remarks_on(spare)}; its file is {spare.path.name}"
+        )
+
+    def _remarks_on(self, attempt: Attempt) -> str:
+        if attempt.id in self.chooser.ignored_ids:
+            return ", since the teacher marked it as ignored"
+        return "; it is the handout without any work" if attempt.is_untouched else ""
 
     def _uploads(self, attempt: Attempt) -> list[str]:
         """Describe each upload of an attempt's file, if there were several."""

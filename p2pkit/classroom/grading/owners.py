@@ -162,7 +162,12 @@ class Owners:
 
 
 def _unassigned(attempt: Attempt) -> Attempt:
-    return Attempt(attempt.lab, attempt.content, attempt.sightings)
+    return Attempt(
+        attempt.lab,
+        attempt.content,
+        attempt.sightings,
+        is_untouched=attempt.is_untouched,
+    )
 
 
 def _is_inferred(attempt: Attempt) -> bool:

@@ -148,6 +148,8 @@ class _LabReport:
                 "extensions in Moodle: {}": extended,
                 "no submission time, so counted as on time: {}": untimed,
                 "partners with different submissions, graded separately: {}": apart,
+                "also submitted the handout without any work, which does not count: "
+                "{}": [*filter(self._has_unused_handout, self.grades)],
             }
         )
         if self._has_early_worksheet():
@@ -163,6 +165,13 @@ class _LabReport:
             if run and (run.stopped or not run.ran):
                 why = run.stopped or "no cell ran: see ulimit -a"
                 yield f"{student}.{self.slug}: the nbval run did not finish ({why})"
+
+    def _has_unused_handout(self, student: str) -> bool:
+        history = self.folder.histories.get((student, self.slug), NO_HISTORY)
+        if not history.counts or history.counts.is_untouched:
+            return False
+        attempts = (*history.attempts, *history.spares)
+        return any(attempt.is_untouched for attempt in attempts)
 
     def _has_early_worksheet(self) -> bool:
         histories = self.folder.histories
@@ -258,7 +267,7 @@ class _LabReport:
         history = self.folder.histories.get((student, self.slug), NO_HISTORY)
         ids = [
             f"{attempt.id} counts now" if attempt == history.counts else attempt.id
-            for attempt in history.attempts
+            for attempt in (*history.attempts, *history.spares)
         ]
         return f" (attempts: {', '.join(ids)})" if ids else ""
 

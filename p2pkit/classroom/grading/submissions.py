@@ -4,8 +4,7 @@ The search goes from the top down and stops at the first name that identifies a 
 Everything below that name belongs to that student, whatever it is called.
 
 Of several notebooks in one submission, ``lab-2.ipynb`` beats the original, which beats
-a copy such as ``lab (1).ipynb``. To grade another one, the teacher grades it in a
-folder named after the student, and marks that attempt as the one that counts.
+a copy such as ``lab (1).ipynb``. Each becomes an attempt, and `spares` chooses one.
 """
 
 import json
@@ -44,7 +43,9 @@ from p2pkit.classroom.grading.notebooks import (
 from p2pkit.classroom.grading.platforms import METADATA, Label, Platform, labels_of
 from p2pkit.classroom.grading.register import Register, Unassigned, names_in
 from p2pkit.classroom.grading.settings import Settings
+from p2pkit.classroom.grading.spares import first_by_name
 from p2pkit.classroom.grading.times import date_text
+from p2pkit.classroom.grading.untouched import is_untouched
 
 __all__ = ["Collection", "Register", "Remark", "found", "names_in"]
 
@@ -79,6 +80,14 @@ class _Candidate(NamedTuple):
     rank: tuple[bool, int, int, bool]  # among the files of one submission; highest wins
     dated: str  # see `Sighting`
     problem: str = ""  # why the label is not taken for an id
+
+
+class _Notebook(NamedTuple):
+    """A candidate, and what its file holds."""
+
+    candidate: _Candidate
+    content: str  # see `Attempt`
+    is_untouched: bool
 
 
 def found(
@@ -172,7 +181,7 @@ class Collection:
         return works
 
     def _attempts(self) -> Iterator[Attempt]:
-        """Yield an attempt for each submission, and remark on its other files."""
+        """Yield the attempts in each submission, and remark on all files but one."""
         submissions = defaultdict(list)
         places = defaultdict(set)
         for _, candidate in sorted(self._candidates.items()):
@@ -186,60 +195,84 @@ class Collection:
             ].append(candidate)
         downloads = defaultdict(list)  # by folder
         for files in submissions.values():
-            best = max(files, key=lambda candidate: candidate.rank)
+            files.sort(key=lambda candidate: candidate.rank, reverse=True)
+            best = files[0]
+            problem = best.problem
             # Without a roster, "ada/mine" and "ben/mine" both give the id "mine".
             if len(places[best.download, best.slug, best.label.text.casefold()]) > 1:
-                why = f"several different submitters match {best.label.text}"
-                best = best._replace(problem=why)
-            attempt = self._attempt(best, files)
-            self._remark_on_others(best, files, attempt)
+                problem = f"several different submitters match {best.label.text}"
+            attempts = self._attempts_in([*map(_read, files)], problem)
+            self._remark_on_others(files, attempts)
             if best.label.platform:
-                downloads[best.folder].append(attempt)
+                downloads[best.folder] += attempts.values()
             else:
-                yield attempt
-        for folder, attempts in downloads.items():
-            yield from self._add_download(folder, attempts)
+                yield from attempts.values()
+        for folder, of_download in downloads.items():
+            yield from self._add_download(folder, of_download)
 
-    def _attempt(self, best: _Candidate, files: list[_Candidate]) -> Attempt:
-        label = best.label
-        problem = best.problem
+    def _attempts_in(
+        self, notebooks: list[_Notebook], problem: str
+    ) -> dict[Path, Attempt]:
+        """Return a submission's attempts by file; `notebooks` begins with the best."""
+        first = notebooks[0]
+        slug = first.candidate.slug
         students: tuple[str, ...] = ()
         try:
             # With a roster, `Owners` decides: it sees the labels of the whole lab.
             if not (problem or self.register.roster):
-                students = tuple(self.register.students(label, best.slug))
+                students = tuple(self.register.students(first.candidate.label, slug))
         except Unassigned as error:
             problem = str(error)
-        hashed = _hash_of(best.file)
-        tied = [
-            candidate.file for candidate in files if candidate.rank[:2] == best.rank[:2]
-        ]
-        sighting = Sighting(
-            best.file.lstat().st_mtime,
-            label.when,
-            label,
-            str(best.file),
-            is_zipped=self._files.is_unpacked(best.file),
-            dated=best.dated,
-            rivals=tuple(file.name for file in tied if _hash_of(file) != hashed),
-        )
-        sightings = (_encodable(sighting),)
-        return Attempt(best.slug, hashed, sightings, students, problem=problem)
+        attempts = {}
+        known = set()
+        for place, notebook in enumerate(notebooks):
+            if notebook.content in known or (place and not notebook.content):
+                continue
+            known.add(notebook.content)
+            candidate = notebook.candidate
+            sighting = Sighting(
+                candidate.file.lstat().st_mtime,
+                candidate.label.when,
+                candidate.label,
+                str(candidate.file),
+                is_zipped=self._files.is_unpacked(candidate.file),
+                dated=candidate.dated,
+                rivals=_rivals(notebook, notebooks[place:]),
+                place=place,
+                beside=first.content if place else "",
+            )
+            attempts[candidate.file] = Attempt(
+                slug,
+                notebook.content,
+                (_encodable(sighting),),
+                students,
+                problem=problem,
+                is_untouched=notebook.is_untouched,
+            )
+        return attempts
 
     def _remark_on_others(
-        self, best: _Candidate, files: list[_Candidate], attempt: Attempt
+        self, files: list[_Candidate], attempts: dict[Path, Attempt]
     ) -> None:
-        owners = self.register.listed(best.label, best.slug) or attempt.students
-        who = " and ".join(owners) or best.label.text
+        preferred = min(attempts, key=lambda file: attempts[file].is_untouched)
+        best = next(candidate for candidate in files if candidate.file == preferred)
+        listed = self.register.listed(best.label, best.slug)
+        who = " and ".join(listed or attempts[preferred].students) or best.label.text
         for other in (candidate for candidate in files if candidate.file != best.file):
+            attempt = attempts.get(other.file)
             how = "submitted twice" if other.rank == best.rank else "superseded"
             how = how if other.rank[-1] else "a copy"
-            self._remark(other.file, f"{how}; {best.file} counts for {who}")
+            unless = ""
+            if attempt:
+                how = "the handout without any work" if attempt.is_untouched else how
+                unless = f', unless [attempts] has {attempt.id} = "counts"'
+            self._remark(other.file, f"{how}; {best.file} counts for {who}{unless}")
             self.remarks_of[other.download].append(self.remarks[-1])
 
     def _add_download(self, folder: Path, attempts: list[Attempt]) -> Iterator[Attempt]:
         """Record a platform's download, and yield its attempts with its id."""
-        id_ = download_id((attempt, attempt.sightings[0]) for attempt in attempts)
+        firsts = first_by_name(attempts)
+        id_ = download_id((attempt, attempt.sightings[0]) for attempt in firsts)
         saved = self._archives.get(folder, folder)
         name = (
             saved.relative_to(Path.cwd()) if saved.is_relative_to(Path.cwd()) else saved
@@ -456,11 +489,22 @@ class Collection:
         self.remarks.append(Remark(path, message))
 
 
-def _hash_of(file: Path) -> str:
+def _read(candidate: _Candidate) -> _Notebook:
     try:
-        return digest(content(file))
+        data = content(candidate.file)
     except Unreadable:
-        return ""  # grading it reports why
+        return _Notebook(candidate, "", False)  # grading it reports why
+    return _Notebook(candidate, digest(data), is_untouched(data))
+
+
+def _rivals(notebook: _Notebook, others: list[_Notebook]) -> tuple[str, ...]:
+    """Return the names of different work that a notebook beats only by its name."""
+    return tuple(
+        other.candidate.file.name
+        for other in others
+        if other.candidate.rank[:2] == notebook.candidate.rank[:2]
+        if other.content != notebook.content and not other.is_untouched
+    )
 
 
 def _plain_label(path: Path) -> Label:

@@ -153,11 +153,13 @@ def test_a_choice_by_file_name_is_reported_until_it_is_confirmed(term, points):
 
     line = f"{LAB}.ipynb was chosen by its name over {LAB}_solved.ipynb"
     assert (line in term.read("report.txt")) == (points != 80)
-    (attempt,) = Path("grades/ledger/attempts").iterdir()
+    attempts = list(Path("grades/ledger/attempts").iterdir())
+    assert len(attempts) == len({points, 80})
     settings = term.read("course.toml", ".")
-    term.write("course.toml", f'{settings}\nattempts.{attempt.stem} = "counts"')
-    term.grade()
-    assert line not in term.read("report.txt")
+    for attempt in attempts:
+        term.write("course.toml", f'{settings}\nattempts.{attempt.stem} = "counts"')
+        term.grade()
+        assert line not in term.read("report.txt")
 
 
 def test_an_interrupted_run_does_not_separate_partners(term, monkeypatch):
