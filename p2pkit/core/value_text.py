@@ -5,6 +5,7 @@ runs, since it may raise, take long or change the node.
 """
 
 import numbers
+import re
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from enum import Enum
@@ -29,14 +30,22 @@ MAX_PLAIN_INT = 2**64
 
 COLLECTIONS = (list, tuple, set, frozenset, deque)
 
+_NOT_TEXT = re.compile("[\0-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f\ufffd]")
+
 
 def value_text(
-    value: Any, name_of: NameOf | None = None, max_chars: int = 60, id_bits: int = 160
+    value: Any,
+    name_of: NameOf | None = None,
+    max_chars: int = 60,
+    id_bits: int = 160,
+    *,
+    decode: bool = False,
 ) -> str:
     """Return a value as one line of at most `max_chars` characters.
 
     A node's address, contact or id reads as its name. Other ids show their leading
-    hexadecimal digits, zeros included, so that a shared prefix can be seen.
+    hexadecimal digits, zeros included, so that a shared prefix can be seen. With
+    `decode`, bytes that are text in UTF-8 read as a string.
 
     Examples
     --------
@@ -46,7 +55,8 @@ def value_text(
     >>> value_text(list(range(10**6)), max_chars=16)
     '[0, 1, 2, 3, 4,…'
     """
-    writer = _Writer(name_of or (lambda _: None), max_chars, id_bits)
+    kind = _DecodingWriter if decode else _Writer
+    writer = kind(name_of or (lambda _: None), max_chars, id_bits)
     try:
         return writer.text(value, MAX_DEPTH)
     except Exception:  # noqa: BLE001  # a user's collection may raise anything
@@ -153,6 +163,13 @@ class _Writer:
             if len(text) > self._max_chars:
                 break
         return text
+
+
+class _DecodingWriter(_Writer):
+    def _bytes(self, data: bytes | bytearray) -> str:
+        head = data[: 4 * self._max_chars + 4]  # a character has at most 4 bytes
+        text = head.decode(errors="replace")[: self._max_chars]
+        return super()._bytes(data) if _NOT_TEXT.search(text) else repr(text)
 
 
 def _fields(value: Any) -> Iterable[tuple[str, Any]] | None:

@@ -60,7 +60,8 @@ def watch(
     ----------
     cluster : Cluster
         A real or virtual cluster. A graph from ``cluster.graph()`` is static and gives
-        a still. A finished `Run` of a scenario or a lab opens as a recording.
+        a still. A finished `Run` of a scenario or a lab opens as a recording. A
+        `Guest` shows her own node's neighbors, messages and state.
     path : optional
         A lookup, a rumor, ... to play immediately; see `LiveView.play`.
     layout : str or mapping, optional
@@ -107,6 +108,16 @@ def watch(
     TransportError
         If the page's port is in use.
     """
+    if hasattr(type(cluster), "_read_activity"):
+        from p2pkit.view.guest.view import GuestView
+
+        unused = {"path": path, "layout": layout, "size_by": size_by, "seed": seed}
+        unused |= {"guided": guided, "code": code, "original": original, **settings}
+        unused |= {"color_by": color_by != "state", "speed": speed != 1.0}
+        own = GuestView(cluster, resolve_where(where), port, unused)
+        if show:
+            own.show()
+        return own
     if code or original is not None:
         from p2pkit.view.code.view import watch_code
 
@@ -116,15 +127,8 @@ def watch(
         if show:
             shown.show()
         return shown
-    if seed is not None and not guided:
-        reason = f"seed={seed} is for a guide: add guided=True, or seed the Cluster"
-        raise LocalProtocolError(reason)
-    if isinstance(cluster, (str, type)) and not guided:
-        reason = (
-            f"cannot watch the protocol {getattr(cluster, '__name__', cluster)!r} "
-            "itself: pass a Cluster that runs it, or add guided=True or code=True"
-        )
-        raise LocalProtocolError(reason)
+    if not guided:
+        _refuse_guide_arguments(cluster, seed)
     if hasattr(cluster, "playback") and not guided:
         # A finished run opens paused at its start.
         cluster = cluster.playback()
@@ -151,3 +155,15 @@ def watch(
     if show:
         view.show()
     return view
+
+
+def _refuse_guide_arguments(cluster: Any, seed: int | None) -> None:
+    if seed is not None:
+        reason = f"seed={seed} is for a guide: add guided=True, or seed the Cluster"
+        raise LocalProtocolError(reason)
+    if isinstance(cluster, (str, type)):
+        reason = (
+            f"cannot watch the protocol {getattr(cluster, '__name__', cluster)!r} "
+            "itself: pass a Cluster that runs it, or add guided=True or code=True"
+        )
+        raise LocalProtocolError(reason)

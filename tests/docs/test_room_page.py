@@ -33,6 +33,7 @@ def test_the_plan_runs(strict_log):
             source = example.replace(f"listen={ADDRESS}", 'listen="127.0.0.1:0"')
             source = source.replace(f"{ADDRESS}, {CODE}", "room.address, room.code")
             source = source.replace("watch(room)", "room.wait_ready()")
+            source = source.replace("watch(me)", 'watch(me, where="still")')
             source = source.replace("me.get(", "value = me.get(")
             assert "192.168" not in source
             exec(source, scope)

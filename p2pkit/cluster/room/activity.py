@@ -4,7 +4,7 @@ import threading
 import time
 from collections import deque
 from itertools import count
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from p2pkit.cluster.room import frames
 from p2pkit.core import Address, Contact
@@ -23,13 +23,22 @@ class LoggedMessage(NamedTuple):
     data: bytes
 
 
+class NodeReading(NamedTuple):
+    """Her node while it lives."""
+
+    protocol: Any  # runs in another thread, so call none of its methods
+    # As last reported; empty if they could not be read
+    edges: bytes
+    details: bytes
+
+
 class Activity(NamedTuple):
     """Her node at one moment."""
 
-    status: str  # as `Guest.state`
+    status: str  # as `Guest.state`, or that it is reconnecting
     ending: str  # why the guest has ended for good, if it has
     roster: dict[int, tuple[str, Contact]]
-    report: frames.Report | None  # the latest of every part; None while it is dead
+    node: NodeReading | None
     messages: tuple[LoggedMessage, ...]
 
 

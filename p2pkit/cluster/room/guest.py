@@ -220,7 +220,8 @@ class Guest(Closing):
         worker = self._worker
         ending = "" if self._error is None else str(self._error)
         messages = worker.messages.read()
-        return Activity(self.state, ending, worker.roster, worker.report(), messages)
+        status = "reconnecting" if worker.is_away and not ending else self.state
+        return Activity(status, ending, worker.roster, worker.report(), messages)
 
     def _on_input(self, frame: frames.Input) -> None:
         self._worker.put(frame)

@@ -7,6 +7,7 @@ from functools import partial
 from typing import Any
 
 from p2pkit.cluster.room import frames
+from p2pkit.cluster.room.activity import NodeReading
 from p2pkit.cluster.room.values import dump_value
 from p2pkit.cluster.telemetry.default_drawing import look_function
 from p2pkit.cluster.telemetry.reporter import read_look
@@ -70,9 +71,10 @@ class Reporter:
             self._due_s = began_s + max(REPORT_S, PAUSE_FACTOR * took_s)
         return frames.Report(**changed) if changed else None
 
-    def latest(self) -> frames.Report:
-        """Return the latest reading of every part; one that failed is empty."""
-        return frames.Report(**self._reported.copy())
+    def latest(self) -> NodeReading:
+        """Return the node with its latest report, for the student's own view."""
+        report = frames.Report(**self._reported.copy())
+        return NodeReading(self._protocol, report.edges, report.details)
 
     def _may_look_differ(self) -> bool:
         before = self._look

@@ -20,7 +20,7 @@ import msgspec
 from p2pkit.cluster.backends.population import Population, crash_error
 from p2pkit.cluster.control.calls import method_of
 from p2pkit.cluster.room import frames
-from p2pkit.cluster.room.activity import MessageLog
+from p2pkit.cluster.room.activity import MessageLog, NodeReading
 from p2pkit.cluster.room.client import printable
 from p2pkit.cluster.room.driver import GuestDriver
 from p2pkit.cluster.room.reporter import Reporter
@@ -116,7 +116,7 @@ class Worker:
         """Queue an input."""
         self._inputs.put(frame)
 
-    def report(self) -> frames.Report | None:
+    def report(self) -> NodeReading | None:
         """Return the latest reading of her node, in any thread; None if it is dead."""
         reporter = self._reporter
         return reporter.latest() if reporter else None

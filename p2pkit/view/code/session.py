@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import threading
 from collections.abc import Callable, Mapping
 from typing import Any
 
@@ -10,21 +9,18 @@ from p2pkit.core import P2PError
 from p2pkit.view.code.clusters import ClusterRecorder, nodes_of
 from p2pkit.view.code.pictures import merged_looks
 from p2pkit.view.code.story import Narrator, Story, story_of
-from p2pkit.view.sessions.messages import Settings, encode_json
-from p2pkit.view.sessions.session import ViewConnection
+from p2pkit.view.sessions.broadcast import Broadcaster
+from p2pkit.view.sessions.messages import encode_json
 
 
-class CodeSession:
+class CodeSession(Broadcaster):
     """What a widget or a page needs of a `Session`; it starts no thread.
 
     `source` is a finished story, or the recorder of a running cluster.
     """
 
     def __init__(self, source: Story | ClusterRecorder) -> None:
-        self.settings = Settings()  # of the overlay's widget; a code view has none
-        self.listeners: list[Callable[[dict[str, Any]], object]] = []
-        self._ports: list[ViewConnection] = []
-        self._lock = threading.RLock()
+        super().__init__()
         self._recorder = source if isinstance(source, ClusterRecorder) else None
         if isinstance(source, ClusterRecorder):
             source.on_steps = self._send_steps
@@ -86,39 +82,6 @@ class CodeSession:
         """Return the message that gives a view the whole story."""
         about = {"live": live and not self.has_ended}
         return {"type": "hello", "about": about, "code": self.story}
-
-    def hello_text(self) -> str:
-        """Return that message, encoded."""
-        with self._lock:
-            return encode_json(self.hello())
-
-    def join(self, port: ViewConnection) -> None:
-        """Send a view the whole story, and later steps."""
-        with self._lock:
-            port.send(self.hello_text())
-            self.subscribe(port)
-
-    def subscribe(self, port: ViewConnection) -> None:
-        """Send a view the later steps."""
-        with self._lock:
-            if port not in self._ports:
-                self._ports.append(port)
-
-    def unsubscribe(self, port: ViewConnection) -> None:
-        """Send a view nothing more."""
-        with self._lock:
-            if port in self._ports:
-                self._ports.remove(port)
-
-    def broadcast_text(self, text: str) -> None:
-        """Send an encoded message to every view."""
-        with self._lock:
-            for port in self._ports:
-                port.send(text)
-
-    def set(self, changes: dict[str, Any]) -> None:
-        """Keep the settings of the widget, which do not concern a code view."""
-        self.settings.change(changes)
 
     def handle_message(
         self, message: Mapping[str, Any], answer: Callable[[str], object]

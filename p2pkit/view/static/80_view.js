@@ -2,6 +2,7 @@
 // a request; it sends what was clicked to its port, and receives frames from it.
 
 import { CodeView } from "./modules/code.js";
+import { GuestView } from "./modules/guest.js";
 import { Guide } from "./modules/guide.js";
 import { shareKeys } from "./modules/keys.js";
 import { Pace } from "./modules/pace.js";
@@ -43,6 +44,7 @@ class View {
   }
 
   receive(message) {
+    if (message.guest || this.guest) return (this.guest ??= new GuestView(this.root)).receive(message);
     if (message.code || this.code) return (this.code ??= new CodeView(this)).receive(message);
     if (this.guide && message.type !== "reply") return this.guide.hold(message);
     if (message.guide && this.guide === undefined) return (this.guide = new Guide(this, message)).show(); // null after it

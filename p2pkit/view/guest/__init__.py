@@ -1,0 +1,1 @@
+"""A student's view of her own node in a room, from what her laptop has."""
