@@ -3,7 +3,7 @@
 import logging
 import queue
 import threading
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import Future
 from contextlib import contextmanager, suppress
 from functools import partial
@@ -14,6 +14,7 @@ from p2pkit.cluster.control.members import NodeRecord
 from p2pkit.cluster.control.run import ClusterRun
 from p2pkit.cluster.room.admission import look_alike
 from p2pkit.cluster.room.news import Arrived, Back, Left, News, Requested, Resigned
+from p2pkit.cluster.room.ring_repair import is_ring, repair_ring
 from p2pkit.cluster.room.server import LOCKED, RoomServer
 from p2pkit.cluster.room.values import classes_of
 from p2pkit.core import (
@@ -32,6 +33,9 @@ MAX_LISTED = 8
 JOIN_PATIENCE_S = 0.5
 """How long a bootstrap holds up the next. Each take-over restarts a node, and nodes of
 a ring that restart together mislead each other."""
+
+RETURN_WAIT_S = 2.0
+"""How long the repair of a ring waits for the others, once a student is back."""
 
 HOST = 0
 """The one host process, which has the server and all nodes."""
@@ -57,6 +61,7 @@ class Seating:
         self._joining: Future[Any] | None = None  # the latest bootstrap
         self.former_names: dict[str, str] = {}
         self._away: dict[str, str] = {}  # the state of a node before its gap, by name
+        self._all_back = threading.Event()
         run.is_confined = True  # or a guest could have nodes send to local services
         classes = classes_of(run.task.protocol_class)
         run.hosts.request(HOST, "extend", RoomServer, listen, classes)
@@ -64,8 +69,8 @@ class Seating:
         self.address = format_address(address)
         self.publish()
         run.on_move.append(self.publish)
-        for work in (self._read_news, self._seat_arrivals):
-            threading.Thread(target=work, name="p2pkit-room", daemon=True).start()
+        _start_thread(self._read_news)
+        _start_thread(self._seat_arrivals)
 
     def students(self) -> list[int]:
         """Return the indices of the students' nodes, in the order of their arrival."""
@@ -205,12 +210,23 @@ class Seating:
         if state == "dead":
             self._command("halt", node.name)
             return
+        is_first = all(run.by_name[name].state == "dead" for name in self.former_names)
         self._command("prepare_resume", node.name)
         run.restart(node)
+        if is_first and is_ring(run):
+            self._all_back.clear()
+            _start_thread(self._repair_ring)
+        if not self._away:
+            self._all_back.set()
         if not node.joined:
             run.begin_join(node, run.rng)
         if state == "paused":
             run.pause(node)
+
+    def _repair_ring(self) -> None:
+        self._all_back.wait(RETURN_WAIT_S)
+        with suppress(ClusterError):  # it is closed, or itself reports its lost host
+            repair_ring(self._run, list(self.former_names))
 
     def _seat(self, news: Arrived) -> None:
         run = self._run
@@ -310,6 +326,10 @@ class Seating:
     def _on_call_end(self, news: Requested, _: Future[Any]) -> None:
         if not self._is_closed and self._run.carrier.is_up(HOST):
             self._run.carrier.begin(HOST, "extension", "end_request", news)
+
+
+def _start_thread(work: Callable[[], None]) -> None:
+    threading.Thread(target=work, name="p2pkit-room", daemon=True).start()
 
 
 def _list_latest(names: list[str]) -> str:

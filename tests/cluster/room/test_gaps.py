@@ -9,7 +9,7 @@ import pytest
 from IPython.core.interactiveshell import InteractiveShell
 from traitlets.config import Config
 
-from p2pkit import Guest, Room
+from p2pkit import Guest, Room, check, textbook
 from p2pkit.cluster.room import client, frames, server, worker
 from p2pkit.core import (
     ClusterError,
@@ -19,7 +19,7 @@ from p2pkit.core import (
     RequestTimeout,
     format_address,
 )
-from tests.cluster.room.hall import hall_of
+from tests.cluster.room.hall import NAMES, hall_of
 from tests.cluster.room.relay import Relay
 
 pytestmark = [pytest.mark.sockets, pytest.mark.slow]
@@ -129,6 +129,32 @@ def test_her_node_goes_on_with_its_state_its_timers_and_her_calls(hall, link, ad
     ticks = hall.room["Ada"].inspect()["ticks"]
     ben.write("Ada", "after")
     hall.until(lambda: "after" in ada.read() and ada.inspect()["ticks"] > ticks)
+
+
+@pytest.mark.thorough
+@pytest.mark.timeout(180)
+def test_a_ring_closes_again_after_a_gap_at_the_lecturer(monkeypatch):
+    monkeypatch.setattr(worker, "GRACE_S", 3.0)
+    with (
+        hall_of(textbook.Chord, 10, successors=3, stabilize_s=1.0) as hall,
+        Relay(hall.room) as link,
+        ExitStack() as stack,
+    ):
+        room = hall.room
+        for name in NAMES[:6]:
+            stack.enter_context(Guest(link.address, room.code, name, textbook.Chord))
+        room.wait_ready()
+        students = {node.address for node in room.students}
+
+        def has_lost_them(seat):
+            successors = [edge for edge in seat.neighbors() if edge.kind == "successor"]
+            return students.isdisjoint(edge.to.address for edge in successors)
+
+        link.cut()
+        hall.until(lambda: all(map(has_lost_them, room[6:])))
+        link.mend()
+
+        hall.until(lambda: len(room.alive) == 10 and check.ring(room))
 
 
 @pytest.mark.parametrize("is_during_gap", [False, True])
