@@ -145,7 +145,8 @@ class Background:
         if self._broadcasts.informed:
             return
         # Neither list has a timer that was passed to `as_maintenance`.
-        timed = {work.node for work in (*self._others, *self._log.standing)}
+        timed = {due.node for due in self._others}
+        timed |= {entry.node for entry in self._log.standing}
         ends = (end for end in self._dead_ends if end.target in timed)
         received = {(end.target, end.sent.kind): end for end in ends}
         for kind in {kind for _, kind in received}:
