@@ -173,8 +173,15 @@ def test_a_call_on_sockets_is_drawn_and_can_be_handled_after_close(visitor):
         width = finder.bounding_box()["width"]
         finder.dispatch_event("wheel", {"deltaY": -1, "ctrlKey": True})
         assert finder.bounding_box()["width"] > width
+        overlay = tab.locator(".p2p-place").bounding_box()
         finder.click()
         visitor.wait_for(".p2p-panel h2", "n09")
+        row = tab.locator(".p2p-body tr").first.bounding_box()
+        figure = tab.locator(".p2p-figure").bounding_box()
+        assert figure["x"] < row["x"] < figure["x"] + figure["width"]
+        assert row["y"] + row["height"] < figure["y"] + figure["height"]
+        tab.locator(".p2p-body summary").first.click()
+        assert tab.locator(".p2p-place").bounding_box() == overlay
 
         visitor.click("Overlay")
         tab.wait_for_selector(".p2p-figure", state="hidden")

@@ -1,9 +1,12 @@
 """The page around the drawing: tabs, the wheel, the menu, presenting and saving."""
 
+from contextlib import ExitStack, closing
+from itertools import combinations
+
 import pytest
 from PIL import Image
 
-from p2pkit import Cluster, watch
+from p2pkit import Cluster, Guest, Room, textbook, watch
 from p2pkit.protocols import Kademlia
 from p2pkit.protocols.pubsub.description import TOPIC
 from p2pkit.scenes.director import director
@@ -17,6 +20,28 @@ NAME_OFFSET_PX = """({ labels, stage, scale }, name) => {
     labels.paint();
     const [x, y] = labels.at(name), node = stage.network.canvasToDOM(stage.at(name));
     return Math.hypot(x * scale - node.x, y * scale - node.y);
+}"""
+
+# Paints the names again; returns each with its middle, width and height on the screen.
+PAINTED_NAMES = """({ labels, scene }) => {
+    const { prototype } = CanvasRenderingContext2D, { fillText } = prototype;
+    const names = [];
+    prototype.fillText = function (text, x, y) {
+        const box = this.measureText(text), matrix = this.getTransform();
+        const middle = matrix.transformPoint({ x, y });
+        const scale = Math.hypot(matrix.a, matrix.b);
+        const height = box.actualBoundingBoxAscent + box.actualBoundingBoxDescent;
+        const size = [scale * box.width, scale * height];
+        if (scene.nodes.has(text)) names.push([text, middle.x, middle.y, ...size]);
+        return fillText.call(this, text, x, y);
+    };
+    labels.paint();
+    prototype.fillText = fillText;
+    return names;
+}"""
+IS_SETTLED = """async ({ player, stage }) => {
+    for (let i = 0; i < 3; i++) await new Promise(requestAnimationFrame);
+    return !player.isBusy && !stage.moving.size;
 }"""
 
 
@@ -170,6 +195,62 @@ def test_presentation_enlarges_type_and_is_driven_by_keys(visitor, view):
     tab.keyboard.press("Escape")
     visitor.until("(view) => view.scale === 1 && !document.fullscreenElement")
     assert visitor.errors == []
+
+
+def present(visitor, view):
+    visitor.tab.set_viewport_size({"width": 1280, "height": 720})
+    visitor.open(view.url).click("Present")
+    visitor.until("(view) => view.scale > 1")
+
+
+def assert_legible(visitor, names, *, is_slanted=False):
+    visitor.until(IS_SETTLED)
+    painted = visitor.evaluate(PAINTED_NAMES)
+    assert visitor.tab.locator(".p2p-stage").bounding_box()["height"] >= 720 * 2 / 3
+    assert sorted(name for name, *_ in painted) == sorted(names)
+    assert min(height for *_, height in painted) >= 12
+    overlapping = [
+        (a[0], b[0])
+        for a, b in combinations(painted, 2)
+        if all(abs(a[i] - b[i]) < (a[i + 2] + b[i + 2]) / 2 for i in (1, 2))
+    ]
+    assert is_slanted or overlapping == []
+
+
+def test_presentation_names_every_node_of_a_tree_and_beside_a_route(visitor):
+    cluster = Cluster(Kademlia, 40, carrier="virtual", seed=2, converged=True)
+    with cluster, watch(cluster.wait_ready(), where="browser", show=False) as view:
+        names = [node.name for node in cluster]
+        present(visitor, view)
+        assert_legible(visitor, names, is_slanted=True)
+
+        cluster[3].put(b"song")
+        visitor.until("(view) => view.figure.isShown")
+        assert_legible(visitor, names)
+
+
+def test_a_presented_room_has_large_pictures_and_every_name(visitor):
+    axe = pytest.importorskip("axe_playwright_python.sync_playwright").Axe()
+    students = [f"Student {'x' * (i % 3)}{i}" for i in range(12)]
+    address = visitor.tab.locator('[data-label="Room"] > span')
+    with Room(textbook.Rumor, nodes=40) as room, ExitStack() as stack:
+        for name in students:
+            guest = Guest(room.address, room.code, name, textbook.Rumor)
+            stack.enter_context(closing(guest))
+        names = [node.name for node in room]
+        present(visitor, stack.enter_context(watch(room, where="browser", show=False)))
+        assert_legible(visitor, names)
+        joining_px = address.bounding_box()["height"]
+
+        guest.publish("no exam")
+        visitor.until("(view) => view.figure.isShown && !view.player.isGrowing")
+        assert_legible(visitor, names)
+        assert address.bounding_box()["height"] < joining_px
+        assert room.code in address.text_content()
+        for _theme in ("light", "dark"):
+            found = axe.run(visitor.tab)
+            assert found.violations_count == 0, found.generate_report()
+            visitor.click("Switch theme")
 
 
 def test_presenter_keys_work_after_a_button_and_a_typed_action(visitor, view):

@@ -166,15 +166,16 @@ class Stage {
   }
 
   // Margins and the chart are in the pixels of layers, which `magnified` enlarges.
-  fit(magnified) {
+  fit(magnified, nameMargins) {
     const { drawing } = this.looks;
     const places = [...this.places].filter(([name]) => name !== THE_KEY).map(([, place]) => place).concat(drawing.corners());
     if (!this.hasSize || !places.length) return;
     const spans = ["x", "y"].map((axis) => places.reduce(([a, b], one) => [Math.min(a, one[axis]), Math.max(b, one[axis])], [Infinity, -Infinity]));
     const sizes = [this.holder.clientWidth / magnified, this.holder.clientHeight / magnified];
-    const margins = drawing.isLarge ? LARGE_MARGIN_PX : MARGIN_PX;
+    const usual = drawing.isLarge ? LARGE_MARGIN_PX : MARGIN_PX;
+    const margins = sizes.map((size, i) => (nameMargins ? Math.min(nameMargins[i], size / 5) : Math.min(usual[i], size / 8)));
     const scaleBeside = (taken) => Math.min(drawing.axis || drawing.isLarge ? 2.5 : 1.2, ...spans.map(([low, high], i) =>
-      (sizes[i] - taken[i] - 2 * Math.min(margins[i], sizes[i] / 8)) / Math.max(high - low, 1)));
+      (sizes[i] - taken[i] - 2 * margins[i]) / Math.max(high - low, 1)));
     // The chart is in the lower right corner: the graph goes beside it or above it.
     const [wide, high] = drawing.chartSize(...sizes);
     const taken = scaleBeside([wide, 0]) >= scaleBeside([0, high]) ? [wide, 0] : [0, high], scale = scaleBeside(taken);

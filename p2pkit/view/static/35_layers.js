@@ -1,6 +1,7 @@
 // Layers: canvases over the drawing, so that what changes often does not redraw the graph.
 
 import { paintInside } from "./modules/large.js";
+import { MAX_PRESENTED, nameMargins, paintNames, placeNames } from "./modules/names.js";
 import { around, beside, Room } from "./modules/room.js";
 import { curve } from "./modules/shapes.js";
 
@@ -8,6 +9,7 @@ const THE_KEY = "the key"; // its name among the places
 const NAME_HEIGHT_PX = 12; // the height of a node's name
 const OUTSIDER_AT = [36, 36]; // where a route begins that comes from no node
 const MAX_NEEDED = 40; // names that take their room before all other labels
+const MAX_MISSED_SHARE = 0.25; // of the nodes, up to which those that a call missed are named
 const MAX_TURNED = 64; // nodes up to which any name may stand on any side
 
 class Layer {
@@ -113,10 +115,12 @@ class Labels extends Layer {
     // The nodes that the reader looks for get their names first; captions name those of a path.
     const first = [node, stage.hovered, ...pointed.slice(0, MAX_NEEDED)], { involved, current, route } = view.player;
     const dead = view.guide ? [] : view.scene.names("dead"), joined = view.isLive && !view.guide ? [...view.joined.keys()].filter((name) => !dead.includes(name)) : [];
-    const news = [...dead, ...joined];
+    const news = [...dead, ...joined, ...this.missed()];
     const needed = [...new Set([...first, ...(current ? [current.source, current.target] : []), ...(route?.named ?? (involved.size <= MAX_NEEDED ? involved : [])), ...(news.length <= MAX_NEEDED ? news : [])])]
       .filter((name) => stage.shown.nodes.has(name));
-    const names = needed.flatMap((name) => this.placeName(context, name, true, first.includes(name) || Boolean(route?.ends.includes(name))));
+    const bold = [...first, ...route?.ends ?? []];
+    const presented = this.presented(needed), tags = presented.length ? placeNames(context, this, presented, bold) : [];
+    const names = presented.length ? [] : needed.flatMap((name) => this.placeName(context, name, true, bold.includes(name)));
     view.drawing.paint(context, this);
     if (link) this.paintLines(context, [link], `${inks.accent}88`, 7);
     for (const fault of view.scene.faults().filter(isLinkFault)) this.paintFault(context, fault);
@@ -128,13 +132,35 @@ class Labels extends Layer {
     for (const name of pointed) this.ring(context, name, inks.accent, 4);
     for (const name of view.picker.names) this.ring(context, name, inks["side-a"], 4);
     if (node) this.ring(context, node, inks.ink, 2.5);
-    const others = stage.shown.nodes.size <= (route ? MAX_LABELS_BESIDE_ROUTE : MAX_LABELS) ? [...stage.shown.nodes.keys()].filter((name) => !needed.includes(name)) : [];
+    paintNames(context, this, tags);
+    const others = !presented.length && stage.shown.nodes.size <= (route ? MAX_LABELS_BESIDE_ROUTE : MAX_LABELS) ? [...stage.shown.nodes.keys()].filter((name) => !needed.includes(name)) : [];
     for (const placed of [...names, ...others.flatMap((name) => this.placeName(context, name, false, false))]) this.name(context, ...placed);
     for (const name of view.drawing.isLarge ? stage.shown.nodes.keys() : []) {
       const lines = view.drawing.linesInside(this, name);
       if (lines.length) paintInside(context, this, name, lines);
     }
     view.guide?.placeTargets();
+  }
+
+  // The few nodes that a call has not reached, if it has reached nearly all.
+  missed() {
+    const { player: { route, isGrowing }, scene } = this.view;
+    if (!route || isGrowing) return [];
+    const alive = scene.names("alive"), missed = alive.filter((name) => !(name in route.fills));
+    return missed.length <= MAX_MISSED_SHARE * alive.length ? missed : [];
+  }
+
+  // The names that a presentation writes in large type, `first` before the others. Large nodes hold their own.
+  presented(first = []) {
+    const { presentation, drawing, guide } = this.view, { nodes } = this.stage.shown;
+    if (!presentation.isOn || guide || drawing.isLarge || nodes.size > MAX_PRESENTED) return [];
+    return [...new Set([...first, ...nodes.keys()])];
+  }
+
+  // The room that those names need around the drawing; undefined if there are none.
+  margins() {
+    const names = this.presented();
+    return names.length ? nameMargins(this.canvas.getContext("2d"), this, names) : undefined;
   }
 
   paintOutsider(context, { outsider, fills }) {

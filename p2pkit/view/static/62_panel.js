@@ -27,11 +27,27 @@ class Panel {
     const { selection } = this.view;
     this.head.hidden = !selection.node && !selection.link && !selection.message;
     if (!hasChanged(this, selection)) return;
+    this.arrange(this.view.figure.isCovered);
     this.view.side.scrollTop = 0;
     this.view.point([]);
     this.tables.show([], true);
     this.update();
     this.refresh();
+  }
+
+  // Over the figure, the selection and its tables come first. Else they surround the actions.
+  arrange(isFirst) {
+    const { side, actions } = this.view;
+    if (isFirst === Boolean(this.isFirst)) return;
+    this.isFirst = isFirst;
+    if (isFirst) return side.prepend(this.head, this.tables.element);
+    actions.element.before(this.head);
+    actions.element.after(this.tables.element);
+  }
+
+  // Whether a click was on the selection's own part of a panel that lies over the figure.
+  isReading(target) {
+    return this.view.figure.isCovered && [this.head, this.tables.element].some((part) => part.contains(target));
   }
 
   update() {

@@ -9,7 +9,16 @@ class Meters {
   update() {
     const { meters } = this.view.scene;
     this.element.hidden = !meters.length;
+    this.view.root.classList.toggle("p2p-room-in-use", this.isRoomInUse(meters));
     if (hasChanged(this, meters)) this.element.replaceChildren(...meters.map((one) => this.meter(one)));
+  }
+
+  // Whether this is a room that students have stopped joining: it is locked, or a call came after the last one.
+  isRoomInUse(meters) {
+    const { player, joined } = this.view, room = meters.find(({ label }) => label === "Room");
+    this.hasSeenCall ||= Boolean(player.route);
+    if (!room) return false;
+    return !room.text.includes(", code ") || Boolean(player.route) || (this.hasSeenCall && !joined.size);
   }
 
   meter({ label, text, share, is_harm }) {

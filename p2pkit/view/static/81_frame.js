@@ -54,7 +54,7 @@ Object.assign(View.prototype, {
     this.side = make("div", { className: "p2p-side" }, this.hints, this.toolbar.element, this.panel.head, this.actions.element, this.panel.tables.element,
       this.panel.flights.element, this.history.element, this.conditions.element, this.display.element);
     // It does not fold away under the hands of a reader who uses its controls.
-    this.side.addEventListener("click", ({ target }) => target.closest(".p2p-close") || this.figure.keepPanel(true));
+    this.side.addEventListener("click", ({ target }) => target.closest(".p2p-close") || this.panel.isReading(target) || this.figure.keepPanel(true));
     const stage = make("div", { className: "p2p-stage" }, this.place, this.figure.element, this.pieces.element, this.bars.element, this.blocks.element, this.player.diagram.element);
     const story = make("div", { className: "p2p-story" }, this.summary, this.picker.element, this.player.element, this.ticker, this.status);
     const foot = make("div", { className: "p2p-foot", tabIndex: 0, role: "group", "aria-label": "Legend" }, this.legend, this.caption, this.figure.bar);
@@ -75,7 +75,7 @@ Object.assign(View.prototype, {
   },
 
   fit() {
-    if (!this.isMoved) this.stage?.fit(this.scale);
+    if (!this.isMoved) this.stage?.fit(this.scale, this.labels?.margins());
   },
 
   retheme() {

@@ -51,6 +51,17 @@ def test_a_flood_is_a_tree_with_a_mark_for_each_duplicate(nodes):
     assert min(dist(a, b) for a, b in combinations(places.values(), 2)) > 5
 
 
+def test_the_few_nodes_that_a_flood_missed_are_named_in_large_type():
+    with start(Flooding, 16) as cluster:
+        svg, flights = draw(cluster, lambda: cluster[3].search("song", ttl=1))
+        missed = {node.name for node in cluster} - {"n03"}
+
+    missed -= {flight.target for flight in flights}
+    large = svg.iterfind(".//*[@data-hop='0'][@data-node]/*[@font-size='15']")
+    assert missed
+    assert {label.text for label in large} == missed
+
+
 def test_a_large_flood_is_summarized_by_hop():
     with start(Flooding, 500) as cluster:
         svg, flights = draw(cluster, lambda: cluster[3].search("song", ttl=7))

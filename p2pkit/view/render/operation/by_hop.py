@@ -3,13 +3,14 @@
 from collections import Counter, defaultdict
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from itertools import pairwise
+from itertools import accumulate, pairwise
 from math import ceil, dist, inf, sqrt
 
 from p2pkit.scenes.story import HopSummary, Story, StoryMessage, is_passed_along
 from p2pkit.view.model.picture import ROLE_COLORS
 from p2pkit.view.render.operation.sheet import (
     HEIGHT,
+    IDLE_FONT_PX,
     ON_LIGHT,
     Curve,
     Sheet,
@@ -25,6 +26,7 @@ MARGIN = 14
 TOP = 20
 BOTTOM = HEIGHT - 30  # the nodes that were not reached stand below
 MAX_RADIUS = 18.0
+IDLE_RADIUS = 6.0
 LINK_PX = 1.5
 MAX_LINK_PX = 12.0
 
@@ -90,6 +92,11 @@ def _draw_idle(sheet: Sheet, names: Sequence[str], count: int) -> None:
     if count > MAX_IDLE_NODES or count != len(names):  # some have come or gone since
         return
     left = 2 * MARGIN + text_width(label, 12)
+    widths = [text_width(name, IDLE_FONT_PX) + 4 * IDLE_RADIUS for name in names]
+    if left + sum(widths) <= sheet.width:
+        for name, x in zip(names, accumulate(widths, initial=left), strict=False):
+            sheet.named_idle(Spot(name, None, x + IDLE_RADIUS, y, IDLE_RADIUS))
+        return
     pitch = min(27, (sheet.width - MARGIN - left) / len(names))
     for index, name in enumerate(names):
         x = left + (index + 0.5) * pitch

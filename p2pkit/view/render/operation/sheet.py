@@ -31,6 +31,7 @@ LETTER_WIDTH = 0.64
 """The width of a digit in a wide font, as a share of the font's size."""
 
 MIN_FONT_PX = 9.0
+IDLE_FONT_PX = 15.0
 NAMED_RADIUS = 14.0
 
 # A long name, such as a student's, stands on a tag across its node.
@@ -126,6 +127,15 @@ class Sheet:
             blank = f"M{left:.1f},{spot.y:.1f} h{text_width(spot.name, 11) + 2:.0f}"
             label = stroke(blank, PAPER, 9)  # hides the lines behind the name
             label += text(left + 1, spot.y, spot.name, 11, INK, "start")
+        self._add_node(spot, radius, look, label)
+
+    def named_idle(self, spot: Spot) -> None:
+        """Draw a node that was not reached, with its name in large type beside it."""
+        left = spot.x + spot.radius + 3
+        label = text(left, spot.y, spot.name, IDLE_FONT_PX, INK, "start")
+        self._add_node(spot, spot.radius, "idle", label)
+
+    def _add_node(self, spot: Spot, radius: float, look: Look, label: str) -> None:
         name = escape(spot.name)
         element = (
             f'<g data-node="{name}" data-spot="{self._number(spot)}" '

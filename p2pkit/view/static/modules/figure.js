@@ -66,12 +66,17 @@ export class Figure {
   update() {
     const { view, parts, size } = this;
     this.isShown = size !== "overlay";
-    this.isFolded = this.isShown && !this.isPanelKept && !Object.keys(view.selection).length;
+    const hasPanelRoom = !this.isShown || this.isPanelKept;
+    const hasSelection = Object.keys(view.selection).length > 0;
+    // A selection opens the folded panel over the figure, so that the overlay holds still.
+    this.isCovered = !hasPanelRoom && hasSelection && Boolean(this.isFolded || this.isCovered);
+    this.isFolded = !hasPanelRoom && !hasSelection;
     this.element.hidden = !this.isShown;
     view.root.classList.toggle("p2p-with-bar", Boolean(parts?.bar));
     view.root.classList.toggle("p2p-with-figure", this.isShown);
     view.root.classList.toggle("p2p-wide-figure", size === "figure");
     view.root.classList.toggle("p2p-folded-side", this.isFolded);
+    view.root.classList.toggle("p2p-covering-side", this.isCovered);
     if (hasChanged(this.panelButton, [!parts?.route, size, this.isFolded])) {
       for (const [own, element] of this.sizeButtons) {
         Object.assign(element, { hidden: !parts?.route, ariaPressed: own === size });
