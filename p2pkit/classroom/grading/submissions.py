@@ -193,7 +193,7 @@ class Collection:
             submissions[
                 candidate.folder, candidate.slug, label.text, label.when
             ].append(candidate)
-        downloads = defaultdict(list)  # by folder
+        downloads: dict[Path, list[Attempt]] = defaultdict(list)  # by folder
         for files in submissions.values():
             files.sort(key=lambda candidate: candidate.rank, reverse=True)
             best = files[0]
