@@ -5,8 +5,10 @@ from typing import Any
 
 from p2pkit.classroom.labs._advice import (
     SOCKETS_ADVICE,
+    first_advice_only,
 )
-from p2pkit.classroom.labs._runs import on_sockets, verdict_on
+from p2pkit.classroom.labs._repeatable import same_contents
+from p2pkit.classroom.labs._runs import also_visible, configured, on_sockets, verdict_on
 from p2pkit.classroom.labs.check import Case, check, deduction, essential, exact, near
 from p2pkit.classroom.labs.evidence import seen_in
 from p2pkit.classroom.labs.lab0_wire import wire
@@ -69,9 +71,8 @@ def ticks_clock(subject: Subject, case: Case) -> Verdict:
     rng = seeded(case.seed, "clocks")
     right = []
     detail = ""
-    for _ in range(20):
-        own = rng.randrange(50)
-        received = rng.randrange(50)
+    pairs = [(rng.randrange(50), rng.randrange(50)) for _ in range(20)]
+    for own, received in (0, 0), (7, 7), (7, 0), (0, 7), *pairs:
         answer = subject.call("tick", own, received)
         right.append(answer == max(own, received) + 1)
         if not right[-1]:
@@ -80,7 +81,7 @@ def ticks_clock(subject: Subject, case: Case) -> Verdict:
         "`tick` is later than both clocks, by one",
         float(all(right)),
         "tick(3, 7) is 8, tick(9, 7) is 10",
-        detail or "correct in 20 cases",
+        detail or f"correct in {len(right)} cases",
         "continue from the larger of the two clocks, and add one",
     )
     return Verdict((finding,), case.seed)
@@ -124,8 +125,9 @@ def _check_more_pongs(subject: Subject, case: Case) -> Finding:
     kind="one peer", names=PINGER_DEPS, needs=("2.1",),
     tries=3,  # with two, one try too few would be no retransmission at all
 )  # fmt: skip
+@also_visible("with 5 tries and a timeout of 0.25 s", tries=5, timeout_s=0.25)
 def retransmits(subject: Subject, case: Case) -> Verdict:
-    config = wire.config_of(case)
+    config = _config(case)
     node = _single_node(subject, case)
     node.ask("ping", 1, 5)
     at_once = node.take()
@@ -146,6 +148,7 @@ def retransmits(subject: Subject, case: Case) -> Verdict:
             "after each timeout ask again, `self.config.tries` times in all",
             2.0,
         ),
+        _check_schedule(subject, case),
         ask(
             "after the last try it reports GaveUp, and ignores a late pong",
             silent == [wire.GaveUp(5)],
@@ -166,7 +169,31 @@ def retransmits(subject: Subject, case: Case) -> Verdict:
         ),
         _check_later_pings(subject, case),
     )
-    return Verdict(essential(findings, 0), case.seed, node.last_events())
+    graded = essential(first_advice_only(findings), 0)
+    return Verdict(graded, case.seed, node.last_events())
+
+
+def _check_schedule(subject: Subject, case: Case) -> Finding:
+    """Check the recipient and the time of each try, and when the node gives up."""
+    timeout_s = _config(case).timeout_s
+    node = _single_node(subject, case)
+    node.ask("ping", 3, 5)
+    tries = node.wait(3 * case["tries"] * timeout_s)
+    ends_s = [entry.at_s for entry in node.ctx.log if entry.kind == "event"]
+    times_s = [round(at_s, 2) for at_s in (*(ping.at_s for ping in tries), *ends_s)]
+    peers = sorted({node.name_of(ping.to) for ping in tries})
+    is_timely = times_s == [number * timeout_s for number in range(len(times_s))]
+    finding = ask(
+        "each try goes to the contact that was named, and waits for one timeout",
+        not tries or (is_timely and peers == ["neighbor 3"]),
+        f"tries to neighbor 3 and then GaveUp, {timeout_s:g} s apart",
+        f"tries to {', '.join(peers)}; they and the event came at {times_s[:8]} s",
+        "does the ping go to `self.contacts[place]`?"
+        if is_timely
+        else "does each try wait for `self.config.timeout_s`?",
+        2.0,
+    )
+    return seen_in(node, deduction(finding))
 
 
 _Plan = Mapping[int, tuple[int, float, float | None]]
@@ -204,7 +231,7 @@ def _check_later_pings(subject: Subject, case: Case) -> Finding:
 
 def _outcomes(node: OneNode, case: Case, plan: _Plan) -> dict[int, str]:
     """Play some pings; describe the transmissions and the events of each."""
-    config = wire.config_of(case)
+    config = _config(case)
     steps = [(start, number) for number, (_, start, _) in plan.items()]
     steps += [(end, number) for number, (_, _, end) in plan.items() if end]
     sent = []
@@ -232,7 +259,8 @@ def _outcomes(node: OneNode, case: Case, plan: _Plan) -> dict[int, str]:
     names=PINGER_DEPS, needs=("2.1",),
 )  # fmt: skip
 def keeps_causal_order(subject: Subject, case: Case) -> Verdict:
-    run = play_whole(subject.protocol("Pinger", wire.SPEC), _all_ping(case, case.seed))
+    protocol = subject.protocol("Pinger", wire.SPEC)
+    run = play_whole(protocol, _all_ping(case, case.seed))
     latest = dict.fromkeys(run.names, 0)
     right = []
     detail = ""
@@ -252,13 +280,14 @@ def keeps_causal_order(subject: Subject, case: Case) -> Verdict:
         "tick with the received clock, and tick again before sending",
     )
     rules = _check_pong_clock(subject, case), _check_retry_clock(subject, case)
-    return verdict_on(run, [finding, *rules], _picture(run))
+    repeatable = deduction(same_contents(protocol, run))  # the questions need this
+    return verdict_on(run, [finding, *rules, repeatable], _picture(run))
 
 
 def _check_retry_clock(subject: Subject, case: Case) -> Finding:
     node = _single_node(subject, case)
     node.ask("ping", 1, 5)
-    sent = node.wait(1.5 * wire.config_of(case).timeout_s)
+    sent = node.wait(1.5 * _config(case).timeout_s)
     clocks = [ping.message.clock for ping in sent]
     finding = ask(
         "a retransmission has a higher clock too",
@@ -317,6 +346,7 @@ def message_cost(subject: Subject, case: Case) -> Verdict:
     "2.5", "Every ping ends exactly once under packet loss", points=10, kind="lossy",
     names=PINGER_DEPS, needs=("2.1", "2.2"), loss=0.3, nodes=30,
 )  # fmt: skip
+@also_visible("with 3 tries and 40% packet loss", nodes=36, tries=3, loss=0.4)
 def survives_loss(subject: Subject, case: Case) -> Verdict:
     protocol = subject.protocol("Pinger", wire.SPEC)
     run = play_whole(protocol, _all_ping(case, case.seed, case["loss"]))
@@ -415,10 +445,12 @@ def lost_share(subject: Subject, case: Case) -> Verdict:
     return near(subject, case, "answer_2", truth, "lost, of all messages sent")
 
 
+def _config(case: Case) -> wire.Config:
+    return configured(wire.config_of(case), case)
+
+
 def _single_node(subject: Subject, case: Case) -> OneNode:
-    return OneNode(
-        subject.protocol("Pinger", wire.SPEC), wire.config_of(case), 4, case.seed
-    )
+    return OneNode(subject.protocol("Pinger", wire.SPEC), _config(case), 4, case.seed)
 
 
 def _all_ping(case: Case, seed: int, loss: float = 0.0) -> Scenario:
@@ -431,7 +463,7 @@ def _all_ping(case: Case, seed: int, loss: float = 0.0) -> Scenario:
     return Scenario(
         nodes=nodes,
         seed=seed,
-        config=wire.config_of(case),
+        config=_config(case),
         acts=acts,
         lasts_s=15.0,
         link=Link(latency=Constant(0.02), loss=loss),
