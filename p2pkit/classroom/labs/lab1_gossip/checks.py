@@ -9,7 +9,9 @@ from typing import Any
 from p2pkit.classroom.labs._advice import (
     SOCKETS_ADVICE,
 )
+from p2pkit.classroom.labs._repeatable import same_run
 from p2pkit.classroom.labs._runs import (
+    also_visible,
     on_sockets,
     play_each,
     success_rate,
@@ -57,7 +59,6 @@ from p2pkit.harness import (
     ask,
     listed,
     play_whole,
-    same_again,
     seeds_of,
     shown,
 )
@@ -84,6 +85,7 @@ TOO_MANY_REACHED = (
     "1.1", "Push forwards a new rumor to `fanout` random peers, and reports it",
     points=7, kind="one peer", names=("Push",),
 )  # fmt: skip
+@also_visible("with a fanout of 4", fanout=4)
 def forwards_new_rumor(subject: Subject, case: Case) -> Verdict:
     push = subject.protocol("Push", SPEC)
     fanout = case["fanout"]
@@ -169,14 +171,16 @@ def ignores_duplicates(subject: Subject, case: Case) -> Verdict:
     "1.3", "Push reaches the share of nodes that theory predicts", points=9,
     kind="simulated", names=("Push",), needs=("1.1", "1.2"), runs=20,
 )  # fmt: skip
+@also_visible("with a fanout of 3", nodes=60, fanout=3, runs=3)
 def coverage_matches_theory(subject: Subject, case: Case) -> Verdict:
-    runs = play_each(subject.protocol("Push", SPEC), case, _push_scenario)
+    push = subject.protocol("Push", SPEC)
+    runs = play_each(push, case, _push_scenario)
     shares = [len(informed(run)) / case["nodes"] for run in runs]
     mean = fmean(shares)
     theory = expected_coverage(case["fanout"])
     margin = margin_for(case["fanout"], case["nodes"], len(runs))
     honest = [_knows_is_correct(run) for run in runs if len(informed(run)) > 1]
-    findings = (
+    findings = [
         Finding(
             "the share of informed nodes matches the theory",
             1.0 if abs(mean - theory) <= margin else 0.0,
@@ -194,7 +198,11 @@ def coverage_matches_theory(subject: Subject, case: Case) -> Verdict:
             "knows(rumor) should be true at the source and at each node that "
             "received the rumor",
         ),
-    )
+    ]
+    if all(finding.holds for finding in findings):
+        widest = max(runs, key=lambda run: len(informed(run)))
+        repeatable = same_run(push, widest.scenario, widest)  # the questions need this
+        findings.append(deduction(repeatable))
     return verdict_on(runs[-1], findings, spread_overlay(runs[-1]))
 
 
@@ -202,6 +210,7 @@ def coverage_matches_theory(subject: Subject, case: Case) -> Verdict:
     "1.4", "Push costs `fanout` messages for each station that knows", points=6,
     kind="cost", names=("Push",), needs=("1.1",), runs=5,
 )  # fmt: skip
+@also_visible("with a fanout of 4", fanout=4, runs=1)
 def push_message_cost(subject: Subject, case: Case) -> Verdict:
     runs = play_each(subject.protocol("Push", SPEC), case, _push_scenario)
     spent = sum(run.journal.count("sent") for run in runs)
@@ -369,6 +378,7 @@ def _recipients_overlay(node: OneNode, tells: list[Said]) -> Overlay:
 # Checks 2.1 to 2.4: rumor mongering.
 
 ROUNDS = 12
+DRAWS = 120  # so many miss one of 8 neighbors with probability 8 (7/8)^120, or 9e-7
 
 STEPS_PER_ROUND = 8
 """How often a simulated neighbor looks for a request to answer."""
@@ -399,7 +409,6 @@ def sends_each_round(subject: Subject, case: Case) -> Verdict:
     tells = [packet for packet in rounds if _is_copy(packet.message)]
     miscounted = [tell for tell in tells if tell.message.hops != 3]
     again = node.hear(3, Tell(RUMOR, 9))
-    peers = {packet.to for packet in tells}
     known = Known(rumor_id(RUMOR))
     findings = (
         ask(
@@ -415,16 +424,10 @@ def sends_each_round(subject: Subject, case: Case) -> Verdict:
             len(rounds) == len(tells) == ROUNDS,
             f"{ROUNDS} copies in {ROUNDS} rounds",
             f"{len(tells)}, and {pluralize(len(rounds) - len(tells), 'other message')}",
-            "one copy in each round, whether or not the last one got a reply",
+            "one copy in each round: does a round without a reply end the rumor?",
             2.0,
         ),
-        ask(
-            "to a random one each time",
-            len(peers) > NEIGHBORS / 3,
-            f"several of {NEIGHBORS} neighbors",
-            f"{len(peers)} of them",
-            "draw anew each round: self.pick()",
-        ),
+        _check_random_peers(subject, case, tells),
         deduction(
             ask(
                 "the hop count grows by one",
@@ -460,6 +463,7 @@ def sends_each_round(subject: Subject, case: Case) -> Verdict:
     "2.2", "Monger stops after `k` answers of Known, for each rumor", points=7,
     kind="one peer", names=("Monger",), needs=("2.1",), k=2,
 )  # fmt: skip
+@also_visible("with a k of 4", k=4)
 def stops_after_k_known(subject: Subject, case: Case) -> Verdict:
     asked = _check_cooling(subject, case, _reply_known)
     if asked.passed:
@@ -493,7 +497,7 @@ def _check_cooling(subject: Subject, case: Case, give_known: GiveKnown) -> Verdi
             f"with {k} it stops sending",
             bool(before) and not after,
             "some copies, and then none",
-            listed(after, node),
+            listed(after, node) if before else "it had stopped earlier",
             "stop at the k-th reply; they need not come in a row" if after else "",
             2.0,
         ),
@@ -516,6 +520,7 @@ def _check_cooling(subject: Subject, case: Case, give_known: GiveKnown) -> Verdi
     "2.3", "Monger's residue is what theory predicts", points=8,
     kind="simulated", names=("Monger",), needs=("2.1", "2.2"), runs=20,
 )  # fmt: skip
+@also_visible("with a k of 2", nodes=60, k=2, runs=3)
 def residue_matches_theory(subject: Subject, case: Case) -> Verdict:
     runs = play_each(
         subject.protocol("Monger", SPEC), case, _monger_scenario, _is_quiet
@@ -553,6 +558,7 @@ def residue_matches_theory(subject: Subject, case: Case) -> Verdict:
     "2.4", "Monger takes no more messages than it must", points=8, kind="cost",
     names=("Monger",), needs=("2.1",), runs=8,
 )  # fmt: skip
+@also_visible("with a k of 3", k=3, runs=2)
 def monger_message_cost(subject: Subject, case: Case) -> Verdict:
     runs = play_each(
         subject.protocol("Monger", SPEC), case, _monger_scenario, _is_quiet
@@ -640,6 +646,43 @@ def _send_known(node: OneNode, _case: Case, times: int) -> None:
     """Send `Known` for `RUMOR` at once, without waiting for a copy."""
     for peer in range(times):
         node.hear(peer, Known(rumor_id(RUMOR)))
+
+
+def _check_random_peers(subject: Subject, case: Case, tells: list[Said]) -> Finding:
+    """Judge the recipients of many rounds, or of `tells` if their number is wrong."""
+    claim = "to a random one each time"
+    peers = {tell.to for tell in tells}
+    if len(tells) != ROUNDS:  # another finding reports that
+        several = f"several of {NEIGHBORS} neighbors"
+        return ask(claim, len(peers) > NEIGHBORS / 3, several, f"{len(peers)} of them")
+
+    def recipients(node: OneNode) -> list[Address]:
+        node.ask("publish", RUMOR)
+        return [tell.to for tell in _run_rounds(node, case, DRAWS)]
+
+    return _check_draws(subject.protocol("Monger", SPEC), case, claim, recipients)
+
+
+def _check_draws(
+    protocol: type[Any],
+    case: Case,
+    claim: str,
+    recipients: Callable[[OneNode], list[Address]],
+) -> Finding:
+    """Check that a node draws each neighbor, and another node in another order."""
+    seeds = seeds_of(case.seed, 2)
+    node, other = (OneNode(protocol, config_of(case), NEIGHBORS, x) for x in seeds)
+    drawn = recipients(node)
+    is_fixed = all(a == b for a, b in zip(drawn, recipients(other), strict=False))
+    finding = ask(
+        claim,
+        len(set(drawn)) == NEIGHBORS and not is_fixed,
+        f"each of {NEIGHBORS} neighbors, in an order that depends on the seed",
+        f"{len(set(drawn))} of them in {len(drawn)} messages"
+        + ", in the same order with another seed" * is_fixed,
+        "draw anew each time: self.pick()",
+    )
+    return seen_in(node, finding)
 
 
 def _check_two_rumors(subject: Subject, case: Case) -> Finding:
@@ -838,21 +881,53 @@ def exchanges_digests(subject: Subject, case: Case) -> Verdict:
     findings += [
         seen_in(node, finding) for finding in _check_digest_reply(node, held_ids)
     ]
-    findings += [answered, _check_digest_recipients(subject, case)]
+    findings.append(answered)
+    if all(finding.holds for finding in findings):  # or it would repeat a failure
+        findings.append(_check_large_difference(subject, case))
+    if len(digests) == 4:
+        findings.append(_check_digest_recipients(subject, case))
     if periodic.holds:  # or a late digest would fail it too
         findings.append(_check_later_repairs(subject, case))
     return Verdict(essential(findings, 2), case.seed, node.last_events())
 
 
 def _check_digest_recipients(subject: Subject, case: Case) -> Finding:
+    def recipients(node: OneNode) -> list[Address]:
+        return [digest.to for digest in node.wait(DRAWS * config_of(case).repair_s)]
+
+    repair = subject.protocol("Repair", SPEC)
+    claim = "the digests go to random peers"
+    return deduction(_check_draws(repair, case, claim, recipients))
+
+
+def _check_large_difference(subject: Subject, case: Case) -> Finding:
+    """Exchange digests with a peer that differs in many rumors, in both directions."""
     node = _new_node(subject, "Repair", case)
-    sent = node.wait(ROUNDS * config_of(case).repair_s)
+    ours = sorted(b"our rumor no. %d" % number for number in range(8))
+    theirs = tuple(sorted(rumor_id(b"their " + body) for body in ours))
+    for body in ours:
+        node.hear(0, Tell(body))
+    node._begin_case()
+    replies = node.hear(2, Digest(theirs))
+    wants = [reply.message for reply in replies if isinstance(reply.message, Want)]
+    problem = ""
+    if sorted(_texts(replies)) != ours:
+        problem = f"a digest that lacks {len(ours)} got {len(_texts(replies))} rumors"
+    elif wants != [Want(theirs)]:
+        problem = f"for {shown(Digest(theirs))}: {', '.join(map(shown, wants))}"
+    else:
+        period_s = config_of(case).repair_s
+        peer = _next_recipient(node, case, period_s, lambda x: isinstance(x, Digest))
+        node._begin_case()
+        sent = node.hear(peer or 0, Want(tuple(sorted(map(rumor_id, ours)))))
+        if sorted(_texts(sent)) != ours:
+            problem = f"a Want for {len(ours)} got {len(_texts(sent))} rumors"
     finding = ask(
-        "the digests go to random peers",
-        len(sent) < ROUNDS or len({digest.to for digest in sent}) > 1,
-        f"several of {NEIGHBORS} neighbors",
-        listed(sent, node),
-        "draw anew each period: self.pick()",
+        "one exchange repairs all differences",
+        not problem,
+        "every missing or wanted rumor, and one Want with all missing ids, sorted",
+        problem,
+        "does a loop stop at its first rumor, or do the ids come out of a set?",
     )
     return seen_in(node, deduction(finding))
 
@@ -1110,7 +1185,7 @@ def is_deterministic(subject: Subject, case: Case) -> Verdict:
         "does Repair still pass rumors on, as Monger does?",
         0.0,  # a precondition; it earns no points
     )
-    again = same_again(repair, scenario, run)
+    again = same_run(repair, scenario, run)
     if not spread.holds:  # a silent protocol is trivially deterministic
         again = Finding(again.claim, 0.0, again.expected, "nothing to compare")
     return Verdict((spread, again), case.seed, run.last_events())
