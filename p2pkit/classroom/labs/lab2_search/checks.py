@@ -1,5 +1,6 @@
 """Checks of lab 2: flooding, expanding-ring search, random walks, and questions."""
 
+from collections import Counter
 from collections.abc import Callable
 from functools import partial
 from itertools import chain
@@ -10,7 +11,16 @@ from typing import Any, NamedTuple
 import msgspec
 import networkx as nx
 
-from p2pkit.classroom.labs._runs import on_sockets, play_each, success_rate, verdict_on
+from p2pkit.classroom.labs._advice import first_advice_only
+from p2pkit.classroom.labs._repeatable import same_run
+from p2pkit.classroom.labs._runs import (
+    also_visible,
+    configured,
+    on_sockets,
+    play_each,
+    success_rate,
+    verdict_on,
+)
 from p2pkit.classroom.labs.check import Case, check, deduction, essential, exact, near
 from p2pkit.classroom.labs.evidence import seen_in, worst
 from p2pkit.classroom.labs.lab2_search.runs import (
@@ -25,6 +35,7 @@ from p2pkit.classroom.labs.lab2_search.runs import (
 from p2pkit.classroom.labs.lab2_search.wire import (
     SPEC,
     UNLIMITED_TTL,
+    Config,
     Hit,
     Query,
     Walk,
@@ -37,6 +48,7 @@ from p2pkit.core.driver import seeded
 from p2pkit.core.topologies import Links
 from p2pkit.faults import Constant, Link
 from p2pkit.harness import (
+    Act,
     Bands,
     Fate,
     Finding,
@@ -51,7 +63,6 @@ from p2pkit.harness import (
     fewest,
     listed,
     play_whole,
-    same_again,
     seed_of,
     seeds_of,
     share_of,
@@ -84,6 +95,7 @@ FORWARD_HINT = "send to every neighbor, and leave out the sender"
     "1.1", "Flood forwards a query to its other neighbors", points=6,
     kind="one peer", names=("Flood",),
 )  # fmt: skip
+@also_visible("with a TTL of 5", ttl=5)
 def forwards_query(subject: Subject, case: Case) -> Verdict:
     node = _new_flood_node(subject, case)
     query = _query(ttl=4, hops=2)
@@ -251,6 +263,8 @@ def flood_message_cost(subject: Subject, case: Case) -> Verdict:
                 ),
             )
         )
+    if all(finding.holds for finding in findings):  # so that a flood ends
+        findings.append(_check_several_askers(flood, case, len(findings)))
     return Verdict(tuple(findings), case.seed)
 
 
@@ -285,9 +299,47 @@ def respects_ttl(subject: Subject, case: Case) -> Verdict:
     return verdict_on(runs[index], [finding], query_overlay(runs[index], asker, title))
 
 
+def _config(case: Case) -> Config:
+    return configured(config_of(case), case)
+
+
+def _check_several_askers(protocol: type[Any], case: Case, weight: float) -> Finding:
+    """Let three nodes of a line search for the title at its end, two of them at once.
+
+    Each is compared with the same search in a network in which no other node searches.
+    """
+    links = ((0, 1), (1, 2), (2, 3), (3, 4))
+    line = search(links, case.seed, _config(case), 0, [4], lasts_s=12.0)
+    share, _ = line.acts
+    searches = [
+        Act(at_s, asker, "search", (TITLE,))
+        for asker, at_s in enumerate((0.1, 0.1, 6.0))
+    ]
+
+    def play(*acts: Act) -> Run:
+        return play_whole(protocol, line.but(acts=(share, *acts)))
+
+    run = play(*searches)
+    failed = [
+        run.names[act.node]
+        for act in searches
+        if not was_found(run, act.node) and was_found(play(act), act.node)
+    ]
+    finding = ask(
+        "several libraries can search in one network",
+        not failed,
+        f"a hit for each of {len(searches)} askers",
+        f"no hit for {', '.join(failed)}, unless no other searches" if failed else "",
+        "can the queries of two libraries have the same id, or does a library keep "
+        "something of another's search? `self.new_id()` draws an id at random",
+        weight,
+    )
+    return seen_in(run, deduction(finding))
+
+
 def _new_flood_node(subject: Subject, case: Case) -> OneNode:
     flood = subject.protocol("Flood", SPEC)
-    return OneNode(flood, config_of(case), NEIGHBORS, case.seed)
+    return OneNode(flood, _config(case), NEIGHBORS, case.seed)
 
 
 def _query(query_id: bytes = ID, ttl: int = 4, hops: int = 0) -> Query:
@@ -393,7 +445,7 @@ def _check_origin_query(subject: Subject, case: Case) -> Finding:
     right = [
         isinstance(packet.message, Query)
         and (packet.message.text, packet.message.asker) == (TITLE, me)
-        and (packet.message.ttl, packet.message.hops) == (config_of(case).ttl, 0)
+        and (packet.message.ttl, packet.message.hops) == (_config(case).ttl, 0)
         for packet in sent
     ]
     return seen_in(
@@ -403,9 +455,11 @@ def _check_origin_query(subject: Subject, case: Case) -> Finding:
             bool(right)
             and all(right)
             and [packet.to for packet in sent] == list(node.neighbors),
-            f"{NEIGHBORS} times Query(id, text, me, ttl={config_of(case).ttl}, hops=0)",
+            f"{NEIGHBORS} times Query(id, text, me, ttl={_config(case).ttl}, hops=0)",
             listed(sent, node),
-            "make one query, and send it in the order of `self.contacts`",
+            "make one query, and send it in the order of `self.contacts`"
+            if all(right)
+            else "does it have the title, your address, the given TTL and 0 hops?",
         ),
     )
 
@@ -450,9 +504,10 @@ COST_BANDS = Bands(((1.05, 1.0), (1.5, 0.5), (2.5, 0.2)), floor=0.95)
     "2.1", "Ring raises the TTL only while there is no hit", points=6,
     kind="one peer", names=RING_DEPS, needs=("1.1",),
 )  # fmt: skip
+@also_visible("with other TTLs and half the patience", ttls=(2, 4, 6), patience_s=0.5)
 def expands_ring(subject: Subject, case: Case) -> Verdict:
     ring = subject.protocol("Ring", SPEC)
-    config = config_of(case)
+    config = _config(case)
     node = OneNode(ring, config, RING_NEIGHBORS, case.seed)
     rings = [_start_search(node), *(node.wait(config.patience_s) for _ in config.ttls)]
     after = node.wait(10 * config.patience_s)
@@ -465,14 +520,14 @@ def expands_ring(subject: Subject, case: Case) -> Verdict:
             == [RING_NEIGHBORS] * len(config.ttls),
             f"{RING_NEIGHBORS} queries a ring, a ring each {config.patience_s:g} s",
             f"{[len(sent) for sent in rings]} queries",
-            "after each flood, wait `self.config.patience_s`",
+            "is there one flood for each TTL, with `self.config.patience_s` between?",
         ),
         ask(
             "each ring reaches farther",
             ttls == [[ttl] for ttl in config.ttls],
             f"TTLs {list(config.ttls)}",
             f"TTLs {[ttl for ring_ttls in ttls for ttl in ring_ttls]}",
-            "use the configured TTLs, in order",
+            "use `self.config.ttls`, in order",
         ),
         ask(
             "each ring is a new query",
@@ -491,7 +546,8 @@ def expands_ring(subject: Subject, case: Case) -> Verdict:
         ),
         _check_later_rings(subject, case),
     )
-    return Verdict(essential(findings, 1, 3), case.seed, node.last_events())
+    graded = essential(first_advice_only(findings), 1, 3)
+    return Verdict(graded, case.seed, node.last_events())
 
 
 @check(
@@ -524,6 +580,7 @@ def ring_message_cost(subject: Subject, case: Case) -> Verdict:
             else "",
             2.0,
         ),
+        _check_several_askers(ring, case, 3.0),
     )
     run, asker, _ = worst(searches, _found)
     picture = query_overlay(run, asker, "Nodes reached in one of the searches")
@@ -546,7 +603,7 @@ def _search(
     copies = copies or case["holders"]
     asker, *holders = seeded(seed, "holders").sample(nodes, 1 + copies)
     links = network_of(case, seed)
-    config = config_of(case)
+    config = _config(case)
     scenario = search(links, seed, config, asker, holders, **changes)
     return _Search(play_whole(protocol, scenario), asker, holders)
 
@@ -557,7 +614,7 @@ def _found(search: _Search) -> bool:
 
 def _ring_costs(case: Case, search: _Search) -> tuple[int, int]:
     """Return the minimum cost of an expanding-ring search, and the cost of a flood."""
-    config = config_of(case)
+    config = _config(case)
     holders = search.holders
     laws = floods(nx.Graph(search.run.scenario.links), search.asker, config.ttls)
     farthest = laws[max(config.ttls)]
@@ -576,7 +633,7 @@ two searches that overlap, and two more after those have ended."""
 def _check_later_rings(subject: Subject, case: Case) -> Finding:
     """Compare each search of a busy node with the same search of a new node."""
     ring = subject.protocol("Ring", SPEC)
-    config = config_of(case)
+    config = _config(case)
     quarter_s = config.patience_s / 4
 
     def ttls_of(node: OneNode, titles: tuple[str, ...]) -> dict[str, list[int]]:
@@ -615,7 +672,7 @@ def _check_later_rings(subject: Subject, case: Case) -> Finding:
 
 def _check_after_hit(subject: Subject, case: Case) -> Finding:
     ring = subject.protocol("Ring", SPEC)
-    config = config_of(case)
+    config = _config(case)
     node = OneNode(ring, config, RING_NEIGHBORS, case.seed)
     asked = _start_search(node)
     node.hear(0, Hit(TITLE, 1))
@@ -638,6 +695,12 @@ def _check_after_hit(subject: Subject, case: Case) -> Finding:
 WALK_NEIGHBORS = 6
 
 TRIALS = 60
+
+STEP_DRAWS = 800
+MAX_STEPS_TO_ONE = 215
+"""Uniform draws exceed this with probability 5e-6. A neighbor that gets the sender's
+share too stays below it with probability 5e-5."""
+
 
 SLACK = 0.01
 """Allowed error of the oracle's mean coverage, as a share of the network."""
@@ -671,7 +734,7 @@ def forwards_walker(subject: Subject, case: Case) -> Verdict:
         names = {other.name_of(packet.to) for packet in onward}
         chosen |= names
         went_back = other if "neighbor 2" in names else went_back
-    end = OneNode(subject.protocol("Walkers", SPEC), config_of(case), 1, case.seed)
+    end = OneNode(subject.protocol("Walkers", SPEC), _config(case), 1, case.seed)
     turned = end.hear(0, Walk(TITLE, ORIGIN, 5, 3))
     findings = (
         ask(
@@ -712,6 +775,9 @@ def forwards_walker(subject: Subject, case: Case) -> Verdict:
     )
     if len(sent) != 1 or len(chosen) < 2:  # not one neighbor, or always the same
         return Verdict(essential(findings, 0, 1), case.seed, node.last_events())
+    if all(finding.holds for finding in findings):  # or they would repeat a failure
+        draws = _check_uniform_steps(subject, case), _check_first_steps(subject, case)
+        return Verdict((*findings, *draws), case.seed, node.last_events())
     return Verdict(findings, case.seed, node.last_events())
 
 
@@ -719,9 +785,10 @@ def forwards_walker(subject: Subject, case: Case) -> Verdict:
     "3.2", "A walker ends where the title is, or with its last step", points=4,
     kind="one peer", names=("Walkers",), needs=("3.1",),
 )  # fmt: skip
+@also_visible("with 6 walkers of 7 steps", walkers=6, steps=7)
 def walker_terminates(subject: Subject, case: Case) -> Verdict:
     node = _walker(subject, case)
-    config = config_of(case)
+    config = _config(case)
     expired = node.hear(0, Walk(TITLE, ORIGIN, 1, 6))
     on = node.hear(0, Walk(TITLE, ORIGIN, 2, 6))
     node.ask("share", TITLE)
@@ -776,6 +843,7 @@ def walker_terminates(subject: Subject, case: Case) -> Verdict:
     "3.3", "Walkers meet as many libraries as random walkers do", points=5,
     kind="simulated", names=("Walkers",), needs=("3.1",), runs=25,
 )  # fmt: skip
+@also_visible("with 4 walkers of 12 steps", degree=5, walkers=4, steps=12, runs=4)
 def walker_coverage(subject: Subject, case: Case) -> Verdict:
     walkers = subject.protocol("Walkers", SPEC)
     nodes = case["nodes"]
@@ -817,13 +885,14 @@ def walker_coverage(subject: Subject, case: Case) -> Verdict:
 
 def _hopeless_search(case: Case, seed: int) -> Scenario:
     """Return a scenario with a search for a title that no node has."""
-    return search(network_of(case, seed), seed, config_of(case), seed % case["nodes"])
+    return search(network_of(case, seed), seed, _config(case), seed % case["nodes"])
 
 
 @check(
     "3.4", "Walkers find it as often, for as many messages", points=10, kind="cost",
     names=("Walkers",), needs=("3.1", "3.2"), runs=25, holders=4,
 )  # fmt: skip
+@also_visible("with 4 walkers of 12 steps", degree=5, walkers=4, steps=12, runs=5)
 def walker_message_cost(subject: Subject, case: Case) -> Verdict:
     walkers = subject.protocol("Walkers", SPEC)
     runs = case["runs"]
@@ -860,6 +929,7 @@ def walker_message_cost(subject: Subject, case: Case) -> Verdict:
             "a walker stops where it finds the title",
             2.0,
         ),
+        _check_several_askers(walkers, case, 3.0),
     )
     return verdict_on(searches[-1].run, essential(findings, 1))
 
@@ -867,7 +937,41 @@ def walker_message_cost(subject: Subject, case: Case) -> Verdict:
 def _walker(subject: Subject, case: Case, seed: int | None = None) -> OneNode:
     walkers = subject.protocol("Walkers", SPEC)
     number = case.seed if seed is None else seed
-    return OneNode(walkers, config_of(case), WALK_NEIGHBORS, number)
+    return OneNode(walkers, _config(case), WALK_NEIGHBORS, number)
+
+
+def _check_uniform_steps(subject: Subject, case: Case) -> Finding:
+    node = _walker(subject, case)
+    steps = [node.hear(2, Walk(TITLE, ORIGIN, 5)) for _ in range(STEP_DRAWS)]
+    counts = Counter(node.name_of(walker.to) for sent in steps for walker in sent)
+    finding = ask(
+        "each of the other neighbors is equally likely",
+        # Check 3.2 reports a node that sends all walkers the same way.
+        len(counts) == 1 or max(counts.values()) <= MAX_STEPS_TO_ONE,
+        f"about {STEP_DRAWS // (WALK_NEIGHBORS - 1)} of {STEP_DRAWS} walkers to each",
+        ", ".join(f"{counts[name]} to {name}" for name in sorted(counts)),
+        "does one neighbor get the sender's share? Leave out the sender, then draw",
+    )
+    return seen_in(node, deduction(finding))
+
+
+def _check_first_steps(subject: Subject, case: Case) -> Finding:
+    node = _walker(subject, case)
+    searches = []
+    for number in range(TRIALS):
+        node.ask("search", f"{TITLE}, volume {number}")
+        searches.append([walker.to for walker in node.take()])
+    ways = [set(peers) for peers in searches if len(peers) > 1]
+    finding = ask(
+        "each walker of a search takes its own random first step",
+        not ways
+        or (max(map(len, ways)) > 1 and len(set().union(*ways)) == WALK_NEIGHBORS),
+        f"walkers that part, and reach all {WALK_NEIGHBORS} neighbors in time",
+        f"in {len(ways)} searches they went to {len(set().union(*ways))} neighbors, "
+        f"and to at most {max(map(len, ways), default=0)} in one search",
+        "draw a neighbor for each walker",
+    )
+    return seen_in(node, deduction(finding))
 
 
 def _check_later_walkers(subject: Subject, case: Case) -> Finding:
@@ -922,7 +1026,7 @@ def is_deterministic(subject: Subject, case: Case) -> Verdict:
     findings = []
     for name, changes in ("Flood", {"ttl": UNLIMITED_TTL}), ("Walkers", {"steps": 20}):
         scenario = search(links, case.seed, config_of(case, **changes), asker)
-        finding = same_again(subject.protocol(name, SPEC), scenario)
+        finding = same_run(subject.protocol(name, SPEC), scenario)
         findings.append(
             msgspec.structs.replace(finding, claim=f"{name}: {finding.claim}")
         )
