@@ -14,8 +14,16 @@ from msgspec.structs import replace
 
 from p2pkit.classroom.labs._advice import (
     advice_needs,
+    first_advice_only,
 )
-from p2pkit.classroom.labs._runs import on_sockets, resized, success_rate, verdict_on
+from p2pkit.classroom.labs._repeatable import same_run
+from p2pkit.classroom.labs._runs import (
+    also_visible,
+    on_sockets,
+    resized,
+    success_rate,
+    verdict_on,
+)
 from p2pkit.classroom.labs.check import (
     Case,
     answer_finding,
@@ -49,7 +57,6 @@ from p2pkit.harness import (
     listed,
     play_whole,
     ramp,
-    same_again,
     seed_of,
     shown,
 )
@@ -114,14 +121,16 @@ def tests_interval(subject: Subject, case: Case) -> Verdict:
         got = subject.call("within", place, after, upto, SMALL_BITS)
         if got is not _is_within(place, after, upto, SMALL_BITS):
             wrong[_interval_kind(place, after, upto)].append((place, after, upto))
-    large = _large_ring_error(subject, case)
+    large = _large_ring_error(subject, case, case["bits"]) or _large_ring_error(
+        subject, case, wire.MAX_BITS
+    )
     findings = (
         _within_finding("where the interval does not cross zero", wrong["plain"]),
         _within_finding("where it goes around through zero", wrong["around"], 2.0),
         _within_finding("`after` is left out and `upto` belongs to it", wrong["ends"]),
         _within_finding("equal ends mean the whole ring", wrong["whole"]),
         ask(
-            f"on a ring of {case['bits']} bits as well",
+            f"on rings of {case['bits']} and {wire.MAX_BITS} bits as well",
             not large,
             "as many steps as it takes, without walking them",
             large or "all right",
@@ -136,6 +145,7 @@ def tests_interval(subject: Subject, case: Case) -> Verdict:
     kind="one peer", names=("handed_over", "within"),
 )  # fmt: skip
 @advice_needs(tests_interval)
+@also_visible("with 24 bits", bits=24)
 def hands_over_keys(subject: Subject, case: Case) -> Verdict:
     bits = case["bits"]
     rng = seeded(case.seed, "keys")
@@ -151,7 +161,7 @@ def hands_over_keys(subject: Subject, case: Case) -> Verdict:
         before = ids[index - 1]
         new = ids[index]
         owner = ids[index + 1]
-        held = _keys(before, owner, bits, rng)
+        held = sorted({new, (new + 1) % (1 << bits), *_keys(before, owner, bits, rng)})
         right = [key for key in held if _is_within(key, before, new, bits)]
         got = subject.call("handed_over", held, new, owner, before, bits)
         findings.append(
@@ -190,8 +200,7 @@ def _within_finding(
     )
 
 
-def _large_ring_error(subject: Subject, case: Case) -> str:
-    bits = case["bits"]
+def _large_ring_error(subject: Subject, case: Case, bits: int) -> str:
     rng = seeded(case.seed, "large")
     for _ in range(KEYS):
         place, after, upto = (rng.randrange(1 << bits) for _ in range(3))
@@ -314,6 +323,7 @@ class Harness:
     kind="one peer", names=RING_DEPS,
 )  # fmt: skip
 @advice_needs(tests_interval)
+@also_visible("with 12 bits", bits=12)
 def routes_find(subject: Subject, case: Case) -> Verdict:
     ring = subject.protocol("Ring", wire.SPEC)
     findings: list[Finding] = []
@@ -358,6 +368,7 @@ def routes_find(subject: Subject, case: Case) -> Verdict:
     kind="one peer", names=RING_DEPS, needs=("2.1",),
 )  # fmt: skip
 @advice_needs(tests_interval)
+@also_visible("with 24 bits", bits=24)
 def stabilizes(subject: Subject, case: Case) -> Verdict:
     ring = subject.protocol("Ring", wire.SPEC)
     findings: list[Finding] = []
@@ -406,7 +417,8 @@ def stabilizes(subject: Subject, case: Case) -> Verdict:
     findings += _check_notify(ring, case)
     findings.append(_check_retransmission(ring, case))
     findings.append(_check_later_rounds(ring, case))
-    return Verdict(essential(findings, *required), case.seed, last.node.last_events())
+    graded = essential(first_advice_only(findings), *required)
+    return Verdict(graded, case.seed, last.node.last_events())
 
 
 @check(
@@ -414,6 +426,7 @@ def stabilizes(subject: Subject, case: Case) -> Verdict:
     kind="one peer", names=FINGERED_DEPS, needs=("2.1",),
 )  # fmt: skip
 @advice_needs(stabilizes)
+@also_visible("with 24 bits", bits=24)
 def routes_by_fingers(subject: Subject, case: Case) -> Verdict:
     fingered = subject.protocol("Fingered", wire.SPEC)
     findings: list[Finding] = []
@@ -440,7 +453,9 @@ def routes_by_fingers(subject: Subject, case: Case) -> Verdict:
                 findings.append(
                     _expect_message(claim, got, harness, passed, right, 0.5)
                 )
-    findings.append(_check_refresh(middle, case["bits"]))
+    refreshed = _check_refresh(middle, case["bits"])
+    is_sequel = not (findings[0].holds and findings[1].holds)
+    findings.append(replace(refreshed, hint="") if is_sequel else refreshed)
     findings.append(_check_later_routes(fingered, case))
     # Required: correct fingers, and their use for a distant key.
     return Verdict(essential(findings, 1, 6), case.seed, last.node.last_events())
@@ -457,7 +472,8 @@ def _expect_message(
         holds,
         f"{shown(message, harness.node._ids)} to {harness.text(to.id)}",
         listed(got, harness.node),
-        f"you are {own}, your successor is {successor}: where is the key?",
+        f"you are {own}, your successor is {successor}: does it own the key? "
+        "If not, which known node is the last before the key?",
         weight,
     )
     return seen_in(harness.node, finding)
@@ -585,7 +601,7 @@ def _check_notify(ring: type[Any], case: Case) -> list[Finding]:
                     now == right.id and not got,
                     f"predecessor {harness.text(right.id)}, and no message",
                     f"predecessor {harness.text(now)}; {listed(got, harness.node)}",
-                    f"you are {own}: is the peer between your predecessor and you?",
+                    f"you are {own}: is it a peer between your predecessor and you?",
                 ),
             )
         )
@@ -668,7 +684,9 @@ def _check_fingers(harness: Harness, asked: list[int], bits: int) -> list[Findin
                 bool(asked) and not odd,
                 f"keys such as {harness.text(min(starts))}",
                 f"{pluralize(len(asked), 'lookup')}, {len(odd)} of them for other keys",
-                "wrap the start of a finger around the ring" if odd else "",
+                "does i stay below `bits`, and does the sum wrap around?"
+                if odd
+                else "",
                 2.0,
             ),
         ),
@@ -679,7 +697,7 @@ def _check_fingers(harness: Harness, asked: list[int], bits: int) -> list[Findin
                 right == far,
                 f"entries {far} of the finger table are correct",
                 f"{len(right)} of {len(far)} are",
-                "look up the next finger in each call, and store its owner",
+                "does each call look up the next of all `bits` fingers, and store it?",
                 2.0,
             ),
         ),
@@ -1054,10 +1072,7 @@ take ten times as much."""
 @advice_needs(stabilizes)
 def survives_crashes(subject: Subject, case: Case) -> Verdict:
     lasting = subject.protocol("Lasting", wire.SPEC)
-    rules = (
-        _check_successor_list(lasting, case),
-        apart(EVICTION_CLAIM, lambda: _check_timeout(lasting, case)),
-    )
+    rules = _check_list_rules(subject, case).findings
     if not all(rule.holds for rule in rules):
         # Running whole rings would only obscure the cause.
         return Verdict(essential(rules, 0, 1), case.seed)
@@ -1097,6 +1112,16 @@ def survives_crashes(subject: Subject, case: Case) -> Verdict:
         _check_second_timeout(lasting, case),
     )
     return verdict_on(last, essential(findings, 0), ring_overlay(last))
+
+
+@also_visible("with 24 bits and 5 successors", bits=24, successors=5)
+def _check_list_rules(subject: Subject, case: Case) -> Verdict:
+    lasting = subject.protocol("Lasting", wire.SPEC)
+    rules = (
+        _check_successor_list(lasting, case),
+        apart(EVICTION_CLAIM, lambda: _check_timeout(lasting, case)),
+    )
+    return Verdict(rules, case.seed)
 
 
 def _check_successor_list(lasting: type[Any], case: Case) -> Finding:
@@ -1196,8 +1221,11 @@ def is_deterministic(subject: Subject, case: Case) -> Verdict:
     plan = join_plan(case, case.seed)
     acts = (Act(plan.joined_s + CLOSE_ROUNDS, 3, "locate", (5,)),)
     lasts_s = plan.joined_s + CLOSE_ROUNDS + SPACING_S
-    scenario = plan.scenario(case, case.seed, lasts_s).but(acts=acts)
-    return Verdict((same_again(lasting, scenario),), case.seed)
+    fates = (
+        Fate(plan.joined_s + CLOSE_ROUNDS - CRASH_S, 5, "kill"),
+    )  # as in `own_run`
+    scenario = plan.scenario(case, case.seed, lasts_s).but(acts=acts, fates=fates)
+    return Verdict((same_run(lasting, scenario),), case.seed)
 
 
 @check(
