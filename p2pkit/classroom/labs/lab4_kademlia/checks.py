@@ -12,7 +12,9 @@ from p2pkit.classroom.labs._advice import (
     advice_needs,
     first_advice_only,
 )
+from p2pkit.classroom.labs._repeatable import same_run
 from p2pkit.classroom.labs._runs import (
+    also_visible,
     on_sockets,
     play_each,
     resized,
@@ -62,7 +64,6 @@ from p2pkit.harness import (
     listed,
     play_whole,
     ramp,
-    same_again,
 )
 
 TABLE_DEPS = ("Table", "distance", "bucket_number")
@@ -150,7 +151,7 @@ def uses_xor_metric(subject: Subject, case: Case) -> Verdict:
             not far,
             f"{len(pairs)} pairs right",
             f"{len(far)} wrong, such as {far[0]}" if far else "all right",
-            "combine the ids bit by bit; do not count the bits",
+            "combine the ids bit by bit, and read the result as one number",
         ),
         ask(
             "bucket i holds ids at distances from 2**i up to 2**(i+1) - 1",
@@ -168,6 +169,7 @@ def uses_xor_metric(subject: Subject, case: Case) -> Verdict:
     kind="one peer", names=TABLE_DEPS,
 )  # fmt: skip
 @advice_needs(uses_xor_metric)
+@also_visible("with a k of 4", k=4)
 def keeps_live_contacts(subject: Subject, case: Case) -> Verdict:
     harness = Harness(subject.protocol("Table", SPEC), case)
     k = case["k"]
@@ -199,6 +201,8 @@ def keeps_live_contacts(subject: Subject, case: Case) -> Verdict:
     )
     findings += [_check_lost_ping(subject, case), _check_evictions(subject, case)]
     findings.append(_check_later_evictions(subject, case))
+    if all(finding.holds for finding in findings):  # or it would repeat a failure
+        findings.append(_check_different_contacts(subject, case))
     return Verdict(essential(findings, 3), case.seed, harness.node.last_events())
 
 
@@ -257,6 +261,37 @@ def _check_later_evictions(subject: Subject, case: Case) -> Finding:
     return seen_in(harness.node, deduction(finding))
 
 
+def _check_different_contacts(subject: Subject, case: Case) -> Finding:
+    """Let a contact write twice to a bucket with room, and then to a full one."""
+    harness = Harness(subject.protocol("Table", SPEC), case)
+    first, second = (harness.new_contact(BUCKET) for _ in range(2))
+    for contact in first, second, first:
+        harness.ping_from(contact)
+    is_right = harness.bucket() == [second.id, first.id]
+    expected = f"{text([second.id, first.id])} in a bucket with room"
+    hint = "is a known contact recognized before the size of the bucket is tested?"
+    # The handouts without `make_room` did not ask for what follows.
+    if is_right and harness.node.ask("_has_make_room"):
+        harness = _with_full_bucket(subject, case)
+        oldest, *_ = harness.contacts.values()
+        newcomer = harness.new_contact(BUCKET)
+        for contact in newcomer, oldest, newcomer:  # so two contacts are pinged for it
+            harness.ping_from(contact)
+        harness.node.wait(2.0)
+        is_right = harness.bucket().count(newcomer.id) <= 1
+        expected = f"{text(newcomer.id)} once, although it wrote twice to a full bucket"
+        hint = "may the new peer have entered the bucket while `make_room` waited?"
+    finding = ask(
+        "a contact that writes twice is in its bucket once",
+        is_right,
+        expected,
+        text(harness.bucket()),
+        hint,
+        2.0,
+    )
+    return seen_in(harness.node, deduction(finding))
+
+
 def _check_lost_ping(subject: Subject, case: Case) -> Finding:
     """Check that a ping is retransmitted; another finding checks the first one."""
     harness = _with_full_bucket(subject, case)
@@ -294,7 +329,7 @@ def _check_full_bucket(harness: Harness, k: int, order: list[int]) -> list[Findi
                 f"one Ping, the bucket as it was with {k} contacts",
                 f"{listed(sent, harness.node)}; "
                 + pluralize(len(harness.bucket()), "contact"),
-                "ping the first contact of the bucket, and wait for the outcome",
+                "at `self.config.k` contacts, ping the first, and wait for the outcome",
                 2.0,
             ),
         )
@@ -366,6 +401,7 @@ def _check_order(
     kind="one peer", names=TABLE_DEPS,
 )  # fmt: skip
 @advice_needs(uses_xor_metric)
+@also_visible("with a k of 4", k=4)
 def returns_closest(subject: Subject, case: Case) -> Verdict:
     harness = Harness(subject.protocol("Table", SPEC), case)
     k = case["k"]
@@ -388,7 +424,9 @@ def returns_closest(subject: Subject, case: Case) -> Verdict:
     for bucket in range(31, 8, -1):
         for _ in range(3):
             harness.ping_from(harness.new_contact(bucket))
-    findings = (sparse, _check_replies(harness, asked, k))
+    findings = [sparse, _check_replies(harness, asked, k)]
+    if findings[1].holds:
+        findings.append(_check_counts(harness, k))
     return Verdict(essential(findings, 1), case.seed, harness.node.last_events())
 
 
@@ -410,10 +448,32 @@ def _check_replies(harness: Harness, asker: Contact, k: int) -> Finding:
         not wrong,
         f"{len(targets)} correct replies",
         wrong or "all right",
-        "sort all that you know by distance to the target: the next buckets left "
-        "and right are not the closest",
+        "are the contacts of all buckets sorted by their distance to the target?",
         3.0,
     )
+
+
+def _check_counts(harness: Harness, k: int) -> Finding:
+    """Call `closest` for fewer than k contacts, for more, and for more than it has."""
+    target = harness.rng.getrandbits(BITS)
+    held = sorted(harness.held(), key=lambda node_id: node_id ^ target)
+    wrong = ""
+    for wanted in 1, 2 * k, len(held) + 1:
+        ids = harness.node.ask("_closest_ids", target, wanted)
+        if ids != held[:wanted]:
+            wrong = (
+                f"closest({text(target)}, {wanted}) returned {len(ids)}: {text(ids)}"
+            )
+            break
+    finding = ask(
+        "closest returns as many contacts as its caller asks for",
+        not wrong,
+        f"the `count` closest of the {len(held)} in the table",
+        wrong,
+        "does it use `self.config.k` in place of `count`?",
+        2.0,
+    )
+    return deduction(finding)
 
 
 def _reply_ids(sent: list[Said]) -> list[int]:
@@ -548,6 +608,7 @@ REQUEST_TYPES = (FindNode, FindValue)
     points=10, kind="one peer", names=FINDER_DEPS,
 )  # fmt: skip
 @advice_needs(uses_xor_metric)
+@also_visible("with a k of 8 and an alpha of 4", k=8, alpha=4)
 def looks_up_iteratively(subject: Subject, case: Case) -> Verdict:
     finder = subject.protocol("Finder", SPEC)
     world = FakeOverlay(finder, case)
@@ -559,10 +620,10 @@ def looks_up_iteratively(subject: Subject, case: Case) -> Verdict:
             node,
             ask(
                 f"it begins with the {world.alpha} closest that it knows",
-                sorted(world.asked) == sorted(near),
-                f"one FindNode to each of {text(near)}",
+                world.asked == near,
+                f"one FindNode to each of {text(near)}, in this order",
                 listed(first, node),
-                "next() returns the closest contacts not yet queried, at most alpha",
+                "does next() return `self.alpha` contacts, the closest first?",
             ),
         )
     ]
@@ -590,7 +651,8 @@ def looks_up_iteratively(subject: Subject, case: Case) -> Verdict:
     findings += _check_timeouts(finder, case)
     if all(finding.holds for finding in findings):  # or it would repeat a failure
         findings.append(_check_later_calls(finder, case, _FINDS))
-    return Verdict(essential(findings, 2), case.seed, node.last_events())
+    graded = essential(first_advice_only(findings), 2)
+    return Verdict(graded, case.seed, node.last_events())
 
 
 def _check_result(world: FakeOverlay, case: Case) -> list[Finding]:
@@ -729,7 +791,7 @@ def _check_timeouts(finder: type[Any], case: Case) -> list[Finding]:
                 last == [[]],
                 "one end, without contacts",
                 text(last) if last else "it did not end",
-                "with no contact left to query, the lookup is done",
+                "does a timeout free its slot, so that the other contacts are queried?",
             ),
         ),
     ]
@@ -740,6 +802,7 @@ def _check_timeouts(finder: type[Any], case: Case) -> list[Finding]:
     kind="one peer", names=KADEMLIA_DEPS, needs=("3.1",),
 )  # fmt: skip
 @advice_needs(uses_xor_metric)
+@also_visible("with a k of 8 and an alpha of 4", k=8, alpha=4)
 def stores_values(subject: Subject, case: Case) -> Verdict:
     kademlia = subject.protocol("Kademlia", SPEC)
     far = FakeOverlay(kademlia, case, distance=2**BITS - 1)
@@ -771,7 +834,7 @@ def _check_put(world: FakeOverlay, claim: str) -> Finding:
         and all(store.message == Store(me, world.target, DATA) for store in stored),
         f"{world.k} copies, after the lookup",
         listed(stored, world.node),
-        "look up the key, and send the value to each node found",
+        "does each of the k closest, by a lookup of the key, end up with the value?",
         2.0,
     )
     return seen_in(world.node, finding)
@@ -779,16 +842,17 @@ def _check_put(world: FakeOverlay, claim: str) -> Finding:
 
 def _check_find_value(kademlia: type[Any], case: Case) -> list[Finding]:
     harness = Harness(kademlia, case)
-    peers = [harness.new_contact(bucket) for bucket in (31, 30, 29)]
+    peers = [harness.new_contact(bucket) for bucket in range(31, 11, -1)]
     for peer in peers:
         harness.ping_from(peer)
     asker = peers[0]
-    key = 77
+    key = peers[1].id & ~1  # far from the node's own id
     harness.node._begin_case()
     before = harness.node.hear(asker.address, FindValue(4, asker, key))
     harness.node.hear(asker.address, Store(asker, key, DATA))
     after = harness.node.hear(asker.address, FindValue(5, asker, key))
     other = harness.node.hear(asker.address, FindValue(6, asker, key + 1))
+    closest = _reply_ids(harness.node.hear(asker.address, FindNode(7, asker, key + 1)))
     return [
         seen_in(
             harness.node,
@@ -806,10 +870,11 @@ def _check_find_value(kademlia: type[Any], case: Case) -> list[Finding]:
             ask(
                 "a node without it returns its closest contacts",
                 [type(packet.message) for packet in before + other] == [Nodes, Nodes]
-                and [packet.message.tag for packet in before + other] == [4, 6],
-                "Nodes, as for FindNode",
+                and [packet.message.tag for packet in before + other] == [4, 6]
+                and sorted(_reply_ids(other)) == sorted(closest),
+                f"Nodes, as for FindNode: {text(closest)}",
                 listed(before + other, harness.node),
-                "return Nodes(contacts=...) from receive, with a tuple",
+                "return Nodes(contacts=...) from receive: the k closest to the key",
             ),
         ),
     ]
@@ -1128,7 +1193,7 @@ def is_deterministic(subject: Subject, case: Case) -> Verdict:
     scenario = plan.scenario(at_s + 6.0).but(
         acts=(put, Act(at_s + 3.0, 2, "get", (5,)))
     )
-    return Verdict((same_again(kademlia, scenario),), case.seed)
+    return Verdict((same_run(kademlia, scenario),), case.seed)
 
 
 @check(

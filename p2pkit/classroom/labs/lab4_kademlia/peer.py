@@ -195,6 +195,14 @@ class KademliaProtocol(LabProtocol):
         """Return whether this node stores a value for a key."""
         return key in self.values
 
+    def _closest_ids(self, target: int, count: int) -> list[int]:
+        """Return the result of `closest` in a form that a check can receive."""
+        return [contact.id for contact in self.closest(target, count)]
+
+    def _has_make_room(self) -> bool:
+        """Return whether this answers a handout that asks for `make_room`."""
+        return hasattr(self, "make_room")
+
     # For the answers to earlier handouts, which wait with callbacks.
 
     def ping(self, peer: Contact, then: Callable[[bool], None]) -> None:
