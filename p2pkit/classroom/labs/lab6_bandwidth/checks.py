@@ -76,6 +76,8 @@ LAYERS = ("payload", "udp", "tcp", "ip", "ethernet")
 TCP_BYTES = 32
 """A TCP header with its timestamps, which nearly every segment has."""
 
+TCP_FRAME_BYTES = ETHERNET_BYTES + 20 + 20  # without options or payload
+
 
 @check(
     "1.1", "`read_headers` reads every frame of a capture", points=8, kind="one peer",
@@ -109,6 +111,9 @@ def reads_rare_frames(subject: Subject, case: Case) -> Verdict:
     arp = first[:12] + b"\x08\x06" + first[14:]
     icmp = second[:23] + b"\x01" + second[24:]
     short = [frame[: rng.randint(0, len(frame) - 1)] for frame, _ in some]
+    short += [
+        frame[:end] for frame in (first, tcp[0].frame) for end in range(TCP_FRAME_BYTES)
+    ]
     kinds = {
         "IP headers with options are as long as they say": (
             [with_options(frame, rng) for frame in some],
@@ -127,11 +132,13 @@ def reads_rare_frames(subject: Subject, case: Case) -> Verdict:
             "look at bytes 12 and 13 of the frame, and byte 9 of the IP header",
         ),
         "a truncated frame gives None": (
-            [BuiltFrame(frame, {}) for frame in (*short, first[:20], first[:-1])],
+            [BuiltFrame(frame, {}) for frame in (*short, first[:-1])],
             "compare the length that IP names with the bytes that are there",
         ),
     }
     findings = _each_apart(partial(_check_parsed, subject), kinds)
+    if findings[0].holds:
+        findings += (_check_ports_behind_options(subject, some[0], rng),)
     return Verdict(essential(findings, 0), case.seed)
 
 
@@ -180,8 +187,54 @@ def layer_bytes_add_up(subject: Subject, case: Case) -> Verdict:
         "each byte belongs to one line: is padding, or an empty segment, left out?",
         3.0,
     )
-    findings = essential((*lines, closes, deduction(again)), len(lines))
-    return Verdict(findings, case.seed)
+    findings = [*lines, closes, deduction(again)]
+    if all(finding.holds for finding in findings):  # or it would repeat a failure
+        rng = seeded(case.seed, "odd")
+        findings.append(_check_rare_ledger(subject, [built[0], built[-1]], rng))
+    return Verdict(essential(findings, len(lines)), case.seed)
+
+
+def _check_ports_behind_options(
+    subject: Subject, plain: BuiltFrame, rng: Rng
+) -> Finding:
+    """Check that IP options change no address; check 1.1 judges the addresses."""
+
+    def addresses(built: BuiltFrame) -> list[Any]:
+        parsed = subject.call("read_headers", built.frame)
+        fields = parsed if isinstance(parsed, dict) else {}
+        return [fields.get("source"), fields.get("destination")]
+
+    without = addresses(plain)
+    behind = addresses(with_options(plain, rng))
+    finding = ask(
+        "IP options do not change the addresses and ports",
+        behind == without,
+        f"as without options: {without}",
+        behind,
+        "are the ports read at a fixed offset?",
+    )
+    return deduction(finding)
+
+
+def _check_rare_ledger(subject: Subject, plain: list[BuiltFrame], rng: Rng) -> Finding:
+    """Check the ledger of frames with options or padding that `read_headers` reads."""
+    rare = [
+        make(frame, rng) for frame in plain for make in (with_options, with_padding)
+    ]
+    rare = [
+        x for x in rare if _same_lengths(subject.call("read_headers", x.frame), x.parts)
+    ]
+    truth = {layer: _layer_totals(rare)[layer] for layer in LAYERS}
+    ledger = subject.call("ledger", [built.frame for built in rare])
+    finding = ask(
+        "options and padding count in the lines of their layers",
+        ledger == truth,
+        truth,
+        ledger,
+        "does the ledger assume a fixed size for a header?",
+        3.0,
+    )
+    return deduction(finding)
 
 
 def _each_apart(
@@ -206,6 +259,7 @@ def _layer_totals(built: Iterable[BuiltFrame]) -> Counter[str]:
     "4.2", "`on_the_wire` predicts the bytes of a message on a TCP stream", points=6,
     kind="cost", names=("on_the_wire",), runs=20,
 )  # fmt: skip
+@also_visible("with an MTU of 1,500", mtu=1500)
 def predicts_wire_bytes(subject: Subject, case: Case) -> Verdict:
     mtu = case["mtu"]
     rng = seeded(case.seed, "sizes")
@@ -242,7 +296,7 @@ def _check_prediction(
     if wrong is None:
         return ask(claim, True)
     expected = f"{truth[wrong]:,} bytes for {few[wrong]:,} at an MTU of {mtu:,}"
-    hint = "how much payload fits into a segment, and which headers surround it?"
+    hint = "how many segments does this size need at this MTU, and with which headers?"
     return Finding(
         claim, 0.0, expected, f"{predicted[wrong]!r}; {sum(right)} of {len(few)}", hint
     )
@@ -301,6 +355,8 @@ def _describe_mismatches(
 
 MAX_DEPTH = 3
 
+EACH_TYPE = b"d1:ali-12e10:0123456789dee1:y1:re"
+
 DECOY = b"1:q9:find_node1:t2:aa1:y1:q"
 """Bytes that look like the end of a query, to embed in another message's value."""
 
@@ -312,6 +368,7 @@ DECOY = b"1:q9:find_node1:t2:aa1:y1:q"
 def decodes_bencode(subject: Subject, case: Case) -> Verdict:
     rng = seeded(case.seed, "values")
     whole = [_random_value(rng, MAX_DEPTH) for _ in range(case["values"])]
+    deep = b"ld1:a" * 6 + b"i7e" + b"e" * 12  # a check receives at most 16 levels
     payloads = dht_payloads(case["dht_nodes"], case.seed)
     rows: dict[str, list[bytes]] = {
         "bytes, also empty ones and long ones": [
@@ -326,7 +383,7 @@ def decodes_bencode(subject: Subject, case: Case) -> Verdict:
             b"l4:spami7ee",
             b"d1:ai1e1:bd1:cleee",
         ],
-        "nested values, to any depth": [bencode(value) for value in whole],
+        "nested values, to any depth": [*map(bencode, whole), deep],
         "every datagram of a DHT": payloads,
     }
     arguments = {claim: (data,) for claim, data in rows.items()}
@@ -355,6 +412,7 @@ def rejects_malformed(subject: Subject, case: Case) -> Verdict:
     rng = seeded(case.seed, "broken")
     payloads = rng.sample(dht_payloads(case["dht_nodes"], case.seed), 12)
     cut = [payload[: rng.randint(0, len(payload) - 1)] for payload in payloads]
+    cut += [EACH_TYPE[:end] for end in range(len(EACH_TYPE))]
     longer = [payload + rng.choice((b"e", b"0:", b"x")) for payload in payloads]
     strange = [b"x", b"i12", b"iee", b"i1x2e", b"5:abc", b"-1:a", b"l", b"d1:a"]
     strange += [b"d1:ae", b"+1:a", b"dlei1ee"]
@@ -445,7 +503,7 @@ def _check_decoys(subject: Subject) -> Finding:
         kinds == ["reply", "put", "error", None, None, None],
         "reply, put, error, then None for two other values and a query without a name",
         kinds,
-        "bytes inside a value may look like a key: decode first",
+        "does it decode first, and then read `y` and `q` of the outer dictionary?",
     )
 
 
@@ -458,7 +516,7 @@ def _check_rejected(subject: Subject, claim: str, data: list[bytes]) -> Finding:
         not wrong,
         f"{len(data)} times ValueError",
         measured,
-        "check that the bytes are there before you take them, and nothing is left",
+        "which rule of the format does this input break, and where is that tested?",
     )
 
 
@@ -485,6 +543,17 @@ SEGMENT_BYTES = 500
 Segments = list[list[Any]]
 """Pairs of a sequence number and the bytes that begin there, in order of arrival."""
 
+_RARE_SEGMENTS: dict[str, tuple[Segments, int, bytes]] = {
+    "a segment that lies inside another": (
+        [[10, b"abcd"], [11, b"b"], [14, b"e"]], 10, b"abcde"
+    ),
+    "segments of different lengths with the same number": (
+        [[10, b"a"], [10, b"abc"], [10, b"ab"], [13, b"d"]], 10, b"abcd"
+    ),
+    "nothing, if the first segment is missing": ([[11, b"bc"]], 10, b""),
+}  # fmt: skip
+"""Cases that random segments produce only by chance."""
+
 
 @check(
     "3.1", "`split` cuts a stream into its messages", points=8, kind="one peer",
@@ -504,6 +573,9 @@ def splits_stream(subject: Subject, case: Case) -> Verdict:
         "an incomplete length prefix gives none": (last[:3], []),
     }
     findings = _each_apart(partial(_check_split, subject), rows)
+    long = [bytes(2**16), b"a"]
+    claim = "a length may need more than two bytes"
+    findings += (deduction(_check_split(subject, claim, length_prefixed(long), long)),)
     return Verdict(essential(findings, 0), case.seed)
 
 
@@ -539,6 +611,9 @@ def reassembles_stream(subject: Subject, case: Case) -> Verdict:
         ),
     }
     findings = _each_apart(partial(_check_reassembly, subject), rows)
+    if all(finding.holds for finding in findings):  # or they would repeat a failure
+        rare = _each_apart(partial(_check_reassembly, subject), _RARE_SEGMENTS)
+        findings += tuple(map(deduction, rare))
     return Verdict(essential(findings, 0, 1), case.seed)
 
 
@@ -559,7 +634,7 @@ def _check_split(
 def _check_reassembly(
     subject: Subject, claim: str, segments: Segments, first: int, stream: bytes
 ) -> Finding:
-    reassembled = subject.call("reassemble", segments, first)
+    reassembled = subject.call("reassemble", [*map(list, segments)], first)
     measured = (
         f"{len(reassembled):,} bytes"
         if isinstance(reassembled, bytes)
@@ -576,7 +651,8 @@ def _check_reassembly(
         reassembled == stream,
         f"{len(stream):,} bytes",
         measured,
-        "place a segment by its offset, which wraps around; skip bytes that you have",
+        "does each segment add only its new bytes, at its offset from `first` modulo "
+        "2 ** 32, and does a gap end the stream?",
     )
 
 
@@ -639,6 +715,7 @@ SOCKETS_S = 6.0
     "5.1", "Thrifty brings every value to every station, and soon", points=10,
     kind="simulated", names=("Thrifty",), runs=3,
 )  # fmt: skip
+@also_visible("with 6 neighbors", degree=6, runs=1)
 def delivers_values(subject: Subject, case: Case) -> Verdict:
     runs = play_each(subject.protocol("Thrifty", SPEC), case, scenario_of)
     delays_s = [delay_s for run in runs for delay_s in delays(run)]
@@ -684,6 +761,7 @@ def delivers_values(subject: Subject, case: Case) -> Verdict:
     "5.2", "Thrifty takes no more bytes than it must", points=14, kind="cost",
     names=("Thrifty",), needs=("5.1",), runs=3,
 )  # fmt: skip
+@also_visible("with 5 neighbors", nodes=20, degree=5, runs=1)
 def byte_cost(subject: Subject, case: Case) -> Verdict:
     thrifty = subject.protocol("Thrifty", SPEC)
     runs = play_each(thrifty, case, scenario_of)
