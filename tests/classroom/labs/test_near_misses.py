@@ -25,11 +25,16 @@ def points(slug: str, cells: str, check_id: str, old: str, new: str) -> set[floa
     ("check_id", "old", "new", "expected"),
     [
         ("1.1", "self.heard_s[sender] = self.ctx.now()", "pass", 0),
-        ("1.1", "get(peer, 0.0)", "get(peer, self.ctx.now())", 2.5),
+        ("1.1", "get(peer, self.started_s)", "get(peer, self.ctx.now())", 2.5),
         ("1.1", "> self.config.silence_s", "> 2 * self.config.silence_s", 2.5),
-        ("1.1", "get(peer, 0.0)", "setdefault(peer, self.ctx.now())", 5),  # correct
+        (
+            "1.1",
+            "get(peer, self.started_s)",
+            "setdefault(peer, self.ctx.now())",
+            5,
+        ),  # correct
         ("2.2", "return Ack(request.tag)", "pass", 2.4),
-        ("3.2", "elif overrides(", 'elif news.state != "alive" and overrides(', 5.6),
+        ("3.2", "elif overrides(", 'elif news.state != "alive" and overrides(', 5.09),
         ("3.2", ") == news:", ').state == "suspect":', 5.6),
         ("3.2", ") == news:", ").incarnation == news.incarnation:", 7),  # correct
     ],

@@ -11,6 +11,7 @@ from p2pkit.classroom.labs.check_report import NO_PICTURES
 from p2pkit.classroom.labs.lab0_wire import PingProtocol
 from p2pkit.classroom.labs.lab4_kademlia import checks as lab4
 from p2pkit.classroom.labs.lab4_kademlia.wire import SPEC, Store
+from p2pkit.classroom.labs.lab5_failure_detection.wire import Down
 from p2pkit.core import Finished, Heard, MsgpackCodec, P2PError, Reply, Request
 from p2pkit.harness.scenarios.student_protocol import examined
 from p2pkit.observe import check
@@ -69,6 +70,17 @@ def test_a_restarted_member_of_a_ring_finds_its_successor_at_once() -> None:
         net.restart(5)
 
         assert net[5].table()["successor"] == successor
+
+
+def test_a_member_that_starts_late_does_not_find_everyone_silent() -> None:
+    heartbeat = names_of(COURSE.source("lab5_failure_detection"))["Heartbeat"]
+    with Cluster(heartbeat, 8, seed=1, **VIRTUAL) as net:
+        net.advance(10)
+
+        net.restart(0)
+        net.advance(3)
+
+        assert not list(net.trace.of(Down))
 
 
 def kademlia_harness() -> lab4.Harness:

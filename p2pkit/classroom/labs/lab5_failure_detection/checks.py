@@ -10,9 +10,12 @@ import msgspec
 from p2pkit.classroom.labs._advice import (
     SOCKETS_ADVICE,
     advice_needs,
+    first_advice_only,
 )
+from p2pkit.classroom.labs._repeatable import same_run
 from p2pkit.classroom.labs._runs import (
     also_visible,
+    configured,
     on_sockets,
     play_each,
     resized,
@@ -48,7 +51,6 @@ from p2pkit.harness import (
     mean_interval,
     play_whole,
     ramp,
-    same_again,
     seed_of,
 )
 
@@ -60,6 +62,7 @@ SWIM = ("Swim", "overrides", "Prober")
 
 FAKE_PEERS = 8
 MAX_PROBES = 200  # random probes miss a member with probability 8 (7/8)^200, or 2e-11
+HELPER_DRAWS = 48  # 2 independent draws of 7 never coincide with probability 6e-4
 STEP_S = 0.05
 STATES: tuple[wire.State, ...] = ("alive", "suspect", "dead")
 
@@ -71,7 +74,7 @@ class Harness:
     """
 
     def __init__(self, member: type[Any], case: Case) -> None:
-        self.config = wire.config_of(case)
+        self.config = configured(wire.config_of(case), case)
         self.node = OneNode(member, self.config, FAKE_PEERS, case.seed)
         self.me: Address = self.node.ctx.me.address
 
@@ -115,6 +118,7 @@ def without_updates(sent: list[Said]) -> list[Said]:
     "1.1", "Heartbeat sends to all members, and detects a silent one", points=5,
     kind="one peer", names=("Heartbeat",),
 )  # fmt: skip
+@also_visible("with a silence_s of 5.5 s", silence_s=5.5)
 def sends_heartbeats(subject: Subject, case: Case) -> Verdict:
     harness = Harness(subject.protocol("Heartbeat", wire.SPEC), case)
     node = harness.node
@@ -127,7 +131,7 @@ def sends_heartbeats(subject: Subject, case: Case) -> Verdict:
     node.wait(config.silence_s)  # this member never receives a heartbeat
     fresh = Harness(subject.protocol("Heartbeat", wire.SPEC), case)
     times: list[tuple[float, list[Address]]] = []
-    for _ in range(24):
+    while fresh.node.ctx.now_s < 2 * config.silence_s + 5:
         for peer in others:
             fresh.node.hear(peer, wire.Beat())
         if fresh.node.ctx.now_s < 2.0:
@@ -156,7 +160,7 @@ def sends_heartbeats(subject: Subject, case: Case) -> Verdict:
                 bool(sent) and not early and not first,
                 f"no node is down before {config.silence_s} s of no message",
                 f"{len(early[0]) if early else len(first)} are down",
-                "wait for silence_s, from the last heartbeat or else from the start",
+                "wait `self.config.silence_s` from the last beat or the start",
             ),
         ),
         seen_in(
@@ -167,7 +171,7 @@ def sends_heartbeats(subject: Subject, case: Case) -> Verdict:
                 f"Down({silent[0]}); all {FAKE_PEERS} in time if none sends a beat",
                 f"{[address[0] for address in late]}; "
                 f"{len(harness.down)} if none sends a beat",
-                "check every member's silence in each period",
+                "is a member tested too that has never sent a beat?",
                 2.0,
             ),
         ),
@@ -180,6 +184,9 @@ def sends_heartbeats(subject: Subject, case: Case) -> Verdict:
     "2.1", "Prober probes indirectly when a ping gets no ack", points=10,
     kind="one peer", names=PROBER_DEPS, helpers=3,
 )  # fmt: skip
+@also_visible(
+    "with 2 helpers and times twice as long", helpers=2, period_s=2.0, ack_s=0.6
+)
 def probes_members(subject: Subject, case: Case) -> Verdict:
     prober = subject.protocol("Prober", wire.SPEC)
     harness = Harness(prober, case)
@@ -195,6 +202,8 @@ def probes_members(subject: Subject, case: Case) -> Verdict:
         )
         return Verdict((nothing,), case.seed, node.last_events())
     findings = [*_check_unanswered(harness, ping), *_check_answered(prober, case)]
+    if findings[1].holds:  # but that was one random draw
+        findings[1] = _check_helper_draws(prober, case, findings[1])
     findings.append(_check_later_probes(prober, case))
     return Verdict(essential(findings, 1), case.seed, node.last_events())
 
@@ -230,17 +239,20 @@ def _check_unanswered(harness: Harness, ping: Said) -> list[Finding]:
             f"then {wanted} helpers are asked, different ones, and not the target",
             (is_indirect + is_exact) / 2,
             f"PingReq(tag, target) to {wanted}",
-            listed(asked, node),
-            "pick all helpers at once, exclude the target, and use the ping's tag"
+            "helpers were asked earlier"
+            if is_indirect and not asked
+            else listed(asked, node),
+            "are `self.config.helpers` picked at once, without the target, and sent "
+            "the ping's tag?"
             if any(isinstance(packet.message, wire.PingReq) for packet in asked)
-            else "ask the helpers when ack_s has passed without an ack, not before",
+            else "ask the helpers when `self.config.ack_s` has passed without an ack",
             2.0,
         ),
         ask(
             "no node is declared dead before the helpers had their time",
             bool(asked) and not none_yet and not still_none and not rest,
             "no node until the period is over",
-            f"{len(still_none)} declared",
+            f"{len(still_none)} declared" if asked else "none was asked after ack_s",
             "decide at the end of the period, not earlier" if still_none else "",
             2.0,
         ),
@@ -253,6 +265,31 @@ def _check_unanswered(harness: Harness, ping: Said) -> list[Finding]:
             2.0,
         ),
     ]
+
+
+def _check_helper_draws(prober: type[Any], case: Case, first: Finding) -> Finding:
+    """Return `first`, or half of it if a probe asks its target, or a helper twice."""
+    harness = Harness(prober, case)
+    node = harness.node
+    for _ in range(HELPER_DRAWS):
+        node._begin_case()
+        if (ping := harness.probe()) is None:
+            break
+        sent = without_updates(node.wait(harness.config.ack_s + 2 * STEP_S))
+        asked = [
+            x for x in sent if x.message == wire.PingReq(ping.message.tag, ping.to)
+        ]
+        if len({request.to for request in asked} - {ping.to}) < len(asked):
+            helpers = ", ".join(node.name_of(request.to) for request in asked)
+            finding = msgspec.structs.replace(
+                first,
+                share=0.5,
+                measured=f"a probe of {node.name_of(ping.to)} asked {helpers}",
+                hint="pick all helpers at once, and exclude the target",
+            )
+            return seen_in(node, finding)
+        harness.ack(ping)
+    return first
 
 
 def _check_later_probes(prober: type[Any], case: Case) -> Finding:
@@ -417,7 +454,7 @@ def relays_probes(subject: Subject, case: Case) -> Verdict:
         _check_silent_target(subject, case),
         _check_later_relays(subject, case),
     )
-    return Verdict(findings, case.seed, node.last_events())
+    return Verdict(tuple(first_advice_only(findings)), case.seed, node.last_events())
 
 
 def _check_later_relays(subject: Subject, case: Case) -> Finding:
@@ -486,7 +523,9 @@ def ranks_updates(subject: Subject, case: Case) -> Verdict:
             not wrong[state],
             "48 pairs right",
             wrong[state][0] if wrong[state] else "all right",
-            hints[state],
+            "nothing wins over dead"
+            if all("over dead" in text for text in wrong[state])
+            else hints[state],
         )
         for state in STATES
     )
@@ -512,6 +551,7 @@ def _supersedes(new: wire.News, old: wire.News) -> bool:
     kind="one peer", names=SWIM, needs=("2.1",),
 )  # fmt: skip
 @advice_needs(ranks_updates)
+@also_visible("with a suspicion_s of 6 s", suspicion_s=6.0)
 def suspects_first(subject: Subject, case: Case) -> Verdict:
     swim = subject.protocol("Swim", wire.SPEC)
     harness = Harness(swim, case)
@@ -549,14 +589,16 @@ def suspects_first(subject: Subject, case: Case) -> Verdict:
         ),
         *_check_refutation(swim, case),
         *_check_updates(swim, case),
-        _check_verdict(swim, case),
+        *_check_verdict(swim, case),
+        _check_own_death(swim, case),
+        _check_forwarded_updates(swim, case),
         _check_later_suspicions(swim, case),
     ]
     return Verdict(essential(findings, 0), case.seed, node.last_events())
 
 
-def _check_verdict(swim: type[Any], case: Case) -> Finding:
-    """Check that a member spreads a death; another finding checks that it declares."""
+def _check_verdict(swim: type[Any], case: Case) -> list[Finding]:
+    """Check when a member declares a death, if it does, and that it spreads it."""
     harness = Harness(swim, case)
     node = harness.node
     sender, suspect = node.neighbors[:2]
@@ -576,7 +618,61 @@ def _check_verdict(swim: type[Any], case: Case) -> Finding:
         f"updates about it: {sorted(states)}",
         "your own verdict is an update like those that you receive",
     )
-    return seen_in(node, deduction(finding))
+    suspicion_s = harness.config.suspicion_s
+    down_s = [x.at_s for x in node.ctx.log if x.value == wire.Down(suspect)]
+    patient = ask(
+        "a suspect has all of suspicion_s to refute",
+        all(at_s > suspicion_s - STEP_S for at_s in down_s),
+        f"no death in the first {suspicion_s:g} s",
+        f"declared dead after {down_s[0]:.2f} s" if down_s else "",
+        "does the timer wait for `self.config.suspicion_s`?",
+    )
+    return [seen_in(node, deduction(x)) for x in (finding, patient)]
+
+
+def _passed_on(harness: Harness, news: wire.News) -> list[wire.News]:
+    """Ping a member with an update; return what its ack says about that member."""
+    sent = harness.node.hear(0, wire.Ping(3, (news,)))
+    updates = [x for packet in sent for x in getattr(packet.message, "news", ())]
+    return [update for update in updates if update.about == news.about]
+
+
+def _check_own_death(swim: type[Any], case: Case) -> Finding:
+    """Check that a member refutes its death, provided that it refutes a suspicion."""
+    harness = Harness(swim, case)
+    me = harness.me
+    refutes = _passed_on(harness, wire.News(me, "suspect")) == [
+        wire.News(me, "alive", 1)
+    ]
+    updates = _passed_on(harness, wire.News(me, "dead", 1))
+    finding = ask(
+        "a member refutes its own death too",
+        updates == [wire.News(me, "alive", 2)] or not refutes,
+        "alive 2 for dead 1",
+        ", ".join(f"{x.state} {x.incarnation}" for x in updates) or "no update",
+        "is `dead` about this member handled like `suspect`?",
+    )
+    return seen_in(harness.node, deduction(finding))
+
+
+def _check_forwarded_updates(swim: type[Any], case: Case) -> Finding:
+    """Check that a member spreads an overriding update of each state."""
+    harness = Harness(swim, case)
+    about = harness.node.neighbors[1]
+    updates = (
+        wire.News(about, "suspect", 0),
+        wire.News(about, "alive", 1),
+        wire.News(about, "dead", 1),
+    )
+    kept = [news.state for news in updates if news not in _passed_on(harness, news)]
+    finding = ask(
+        "each received update that overrides a belief is spread",
+        not kept,
+        "suspect, alive and dead, each on the next message",
+        f"not spread: {', '.join(kept)}" if kept else "",
+        "is `self.spread` called for every accepted update, whatever its state?",
+    )
+    return seen_in(harness.node, deduction(finding))
 
 
 def _check_later_suspicions(swim: type[Any], case: Case) -> Finding:
@@ -616,21 +712,10 @@ def _check_later_suspicions(swim: type[Any], case: Case) -> Finding:
 def _check_refutation(swim: type[Any], case: Case) -> list[Finding]:
     """Check that a member refutes a suspicion about itself."""
     harness = Harness(swim, case)
-    peer = harness.node.neighbors[0]
-
-    def self_updates(news: wire.News) -> list[wire.News]:
-        sent = harness.node.hear(peer, wire.Ping(3, (news,)))
-        return [
-            update
-            for packet in sent
-            for update in getattr(packet.message, "news", ())
-            if update.about == harness.me
-        ]
-
-    first = self_updates(wire.News(harness.me, "suspect", 0))
-    high = self_updates(wire.News(harness.me, "suspect", 4))
-    old = self_updates(wire.News(harness.me, "suspect", 2))
-    old += self_updates(wire.News(harness.me, "alive", 5))
+    first = _passed_on(harness, wire.News(harness.me, "suspect", 0))
+    high = _passed_on(harness, wire.News(harness.me, "suspect", 4))
+    old = _passed_on(harness, wire.News(harness.me, "suspect", 2))
+    old += _passed_on(harness, wire.News(harness.me, "alive", 5))
     return [
         seen_in(
             harness.node,
@@ -815,6 +900,7 @@ PERIODS = 25
     "2.4", "the false positive rate under packet loss matches the theory", points=7,
     kind="simulated", names=PROBER_DEPS, needs=("2.1", "2.2"), runs=3, nodes=24,
 )  # fmt: skip
+@also_visible("with 2 helpers", nodes=26, helpers=2, loss=0.15)
 def false_positive_rate(subject: Subject, case: Case) -> Verdict:
     prober = subject.protocol("Prober", wire.SPEC)
     loss = case["loss"]
@@ -981,7 +1067,7 @@ def is_deterministic(subject: Subject, case: Case) -> Verdict:
     swim = subject.protocol("Swim", wire.SPEC)
     fates = (Fate(3.0, 1, "kill"), Fate(5.0, 2, "pause"), Fate(7.5, 2, "resume"))
     scenario = group_scenario(case, case.seed, 15.0).but(fates=fates)
-    return Verdict((same_again(swim, scenario),), case.seed)
+    return Verdict((same_run(swim, scenario),), case.seed)
 
 
 @check(

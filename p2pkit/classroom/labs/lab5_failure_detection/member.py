@@ -44,6 +44,8 @@ class DetectorProtocol(LabProtocol):
         All other members, dead or alive.
     down : dict of Address to float
         The members that you have declared dead, with the time.
+    started_s : float
+        The time, by ``ctx.now()``, at which this member learned of the others.
     """
 
     codec = SPEC.codec
@@ -57,6 +59,7 @@ class DetectorProtocol(LabProtocol):
         self.me: Address = ctx.me.address
         self.others: list[Address] = []
         self.down: dict[Address, float] = {}
+        self.started_s = ctx.now()
         self._tag = 0
         self._updates: dict[Address, News] = {}
         self._sends_left: dict[Address, int] = {}
@@ -116,6 +119,7 @@ class DetectorProtocol(LabProtocol):
     def bootstrap(self, contacts: Sequence[Address]) -> None:
         """Store the other members, and start at a random point of a period."""
         self.others = list(contacts)
+        self.started_s = self.ctx.now()
         self.ctx.after(self.ctx.rng.random() * self.config.period_s, self._on_period)
 
     def receive(self, sender: Address, message: Any) -> Any:
