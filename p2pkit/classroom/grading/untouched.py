@@ -18,7 +18,7 @@ from p2pkit.classroom.lab_files.release import (
 )
 
 
-class _Cell(msgspec.Struct):
+class _SavedCell(msgspec.Struct):
     cell_type: str
     source: str | list[str]
     metadata: dict[str, Any]
@@ -28,21 +28,21 @@ class _Cell(msgspec.Struct):
         return msgspec.structs.asdict(self) | {"source": source}
 
 
-class _Notebook(msgspec.Struct):
+class _SavedNotebook(msgspec.Struct):
     """A notebook without its outputs; nbformat takes too long for a whole class."""
 
-    cells: list[_Cell]
+    cells: list[_SavedCell]
 
 
 def is_untouched(data: bytes) -> bool:
     """Return whether a file is a lab without work; False if that is not certain."""
     try:
-        notebook = msgspec.json.decode(data.removeprefix(BOM_UTF8), type=_Notebook)
+        notebook = msgspec.json.decode(data.removeprefix(BOM_UTF8), type=_SavedNotebook)
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
         return False
     exercises = []
     others = []
-    for cell in map(_Cell.as_dict, notebook.cells):
+    for cell in map(_SavedCell.as_dict, notebook.cells):
         mark = mark_of(cell)
         if mark is None:
             others.append(cell)
