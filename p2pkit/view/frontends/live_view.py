@@ -420,7 +420,10 @@ class LiveView(Closing):
             scene = OperationScene(scene, steps, reel.key)
         trace = getattr(self._cluster, "trace", ())
         layout = reel.layout_for_still(scene)
-        return still_of_view(scene, session.path, layout, style, trace, session.call)
+        may_split = reel.may_split and layout is not None
+        return still_of_view(
+            scene, session.path, layout, style, trace, session.call, may_split=may_split
+        )
 
 
 def _new_display_id() -> str:

@@ -23,6 +23,7 @@ from p2pkit.observe.frames import Link, Scene
 from p2pkit.observe.graph import overlay_graph
 from p2pkit.observe.meters import ATTACKER
 from p2pkit.observe.snapshot import Snapshot
+from p2pkit.view.model.links import is_sparse
 from p2pkit.view.model.torus import find_torus, shift_ends
 
 if TYPE_CHECKING:
@@ -106,14 +107,21 @@ def default_layout(cluster: Any, described: str | None) -> str | Positions | Non
     """Return the layout for a cluster whose description names the layout `described`.
 
     A topology that is a grid or a torus goes first, and keeps its shape when nodes die.
-    A DHT makes its own links, so it keeps its layout by id.
+    Any other sparse one shows its own shape in place of a circle. A DHT makes its own
+    links, so it keeps its layout by id.
     """
     import networkx as nx
 
     overlay = getattr(getattr(cluster, "_options", None), "overlay", None)
-    if overlay is None or described in ID_LAYOUTS or overlay.degree > 4:
+    if overlay is None or described in ID_LAYOUTS:
         return described
     names = overlay.names
+    count = sum(map(len, overlay.linked)) // 2
+    is_far_from_complete = 4 * count < len(names) * (len(names) - 1)
+    if described == "circle" and is_far_from_complete and is_sparse(count, len(names)):
+        described = None
+    if overlay.degree > 4:
+        return described
     links: Links = nx.Graph()
     for name, linked in zip(names, overlay.linked, strict=True):
         links.add_node(name)

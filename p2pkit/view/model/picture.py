@@ -21,6 +21,7 @@ from p2pkit.observe.meters import ATTACKER
 from p2pkit.observe.paths import Hop, hops_of
 from p2pkit.view.model.layout import (
     ID_LAYOUTS,
+    MAX_LARGE_NODES,
     Position,
     choose_layout,
     evened_out,
@@ -30,7 +31,9 @@ from p2pkit.view.model.layout import (
     layout_name,
     places,
     prefix_branches,
+    undirected_links,
 )
+from p2pkit.view.model.links import HUB_SIZE, find_hubs, is_sparse
 
 if TYPE_CHECKING:
     import networkx as nx
@@ -68,7 +71,8 @@ class NodeMarker(NamedTuple):
     """A node as drawn: its position, style and tooltip.
 
     `shape` is dot, square, diamond, cross, triangle, triangleDown, hexagon or star;
-    `size` is a scale factor, 1 for the normal size.
+    `size` is a scale factor, 1 for the normal size. The border of one that `is_ringed`
+    stands off from it. `side_color` is that of its side of a partition.
     """
 
     name: str
@@ -80,6 +84,8 @@ class NodeMarker(NamedTuple):
     ring_width: float = 1.0
     label: str = ""
     size: float = 1.0
+    is_ringed: bool = False
+    side_color: str = ""
 
 
 class EdgeGroup(NamedTuple):
@@ -106,7 +112,8 @@ class Swatch(NamedTuple):
 class Line(NamedTuple):
     """One hop of a path, as drawn; by default its `label` is its number.
 
-    One that `leads` to the result lies on a green band.
+    One that `leads` to the result is green and lies on a band, and one that `recedes`
+    is faint. `reach` is the share of its way after which a partition stopped it.
     """
 
     source: str
@@ -118,6 +125,13 @@ class Line(NamedTuple):
     title: str
     label: str | None = None
     leads: bool = False
+    recedes: bool = False
+    reach: float | None = None
+
+    @property
+    def drawn_color(self) -> str:
+        """The color of its arrow."""
+        return ROLE_COLORS["result"] if self.leads else self.color
 
 
 class OperationScene(Scene):
@@ -145,6 +159,7 @@ class Picture(NamedTuple):
     `viewer` is the node whose ranges, own edges and view of its peers are drawn.
     `has_trails` tells whether the looks' trails are drawn; those of an operation give
     way to a `path`. `links` are all directed edges, of which `edges` may be a part.
+    `sides` has the number of each node's side of a partition.
     """
 
     dots: tuple[NodeMarker, ...]
@@ -163,6 +178,12 @@ class Picture(NamedTuple):
     links: tuple[tuple[str, str], ...] = ()
     link_count: int = 0  # more than `links` if a scene has only the nodes' degrees
     step_count: int = 0  # more than `path` if that leaves out some hops
+    sides: Mapping[str, int] = {}
+    has_islands: bool = False  # whether the sides have moved apart
+
+    def is_cut(self, source: str, target: str) -> bool:
+        """Return whether a partition separates two nodes."""
+        return len({self.sides.get(source), self.sides.get(target)} - {None}) == 2
 
     @property
     def has_keys(self) -> bool:
@@ -215,6 +236,9 @@ def picture(
     borders = _node_borders(hops, lines)
     borders |= {viewer: SOURCE_BORDER} if viewer else {}
     dots, legend = _node_markers(graph, where, color_by, size_by, borders)
+    is_round = all(abs(hypot(*place) - 1) < 0.01 for place in where.values())
+    if size_by is None and not is_round and name not in ID_LAYOUTS:
+        dots, legend = _with_hubs(graph, dots, legend)
     legend += _edge_legend(edge_groups, scene)
     drawn = Picture(
         dots=_with_path_labels(dots, lines),
@@ -238,6 +262,17 @@ def picture(
         cross = Swatch("cross", KEY_COLOR, f"key {short(key, id_bits(graph))}")
         drawn = drawn._replace(legend=(*drawn.legend, cross))
     return _with_own_colors(drawn, scene) if scene and color_by == "state" else drawn
+
+
+def _with_hubs(
+    graph: Overlay, dots: tuple[NodeMarker, ...], legend: tuple[Swatch, ...]
+) -> tuple[tuple[NodeMarker, ...], tuple[Swatch, ...]]:
+    """Return the dots with the hubs enlarged, and the legend that says so."""
+    if len(graph) <= MAX_LARGE_NODES or not is_sparse(graph.size() // 2, len(graph)):
+        return dots, legend
+    hubs = find_hubs(undirected_links(graph).edges, len(graph))
+    dots = tuple(x._replace(size=HUB_SIZE) if x.name in hubs else x for x in dots)
+    return dots, (*legend, Swatch("large", FAILED_COLOR, "hub")) if hubs else legend
 
 
 def _viewer_beside_route(scene: Scene | None, viewer: str | None) -> str | None:
@@ -915,14 +950,14 @@ BLOCK_COLORS = (
 """Colors cycled over a chain's blocks; light, because a number is printed on them."""
 
 FAILED_COLOR = "#888888"
-EDGE_COLOR = "#c8ccd4"
+EDGE_COLOR = "#5b6779"
 KEY_COLOR = "#cc3311"
 
 ATTACKER_COLOR = "#d7191c"
 """The color of attackers (drawn as stars) and of routing-table entries for them."""
 
 KIND_COLORS = (EDGE_COLOR, "#ee7733", "#009988", "#0077bb", "#cc3377", "#997700")
-"""Edge colors, most frequent kind first; the first is faint, as a background."""
+"""Edge colors, most frequent kind first; the first is gray, as a background."""
 
 KIND_DASHES = ("", "7 3", "2 3", "8 3 2 3", "12 4")
 """Edge dash patterns, rarest kind first; that one is solid, being most informative."""

@@ -4,7 +4,6 @@ The live view, a still and a pyvis page all draw these same arrows and marks.
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
-from itertools import cycle
 from typing import Any, NamedTuple
 
 from p2pkit.observe.frames import HUES, Note
@@ -31,6 +30,9 @@ MAX_NUMBERED = 24
 MAX_NAMED = 40
 """Maximum nodes of a route that all get their names."""
 
+MAX_NODES_IN_FRONT = 50
+"""In a larger overlay, all of a call but the route to its result recedes."""
+
 MAX_FORCE_NODES = 250
 """Beyond this size, a force-directed layout would delay the picture of a call."""
 
@@ -38,8 +40,6 @@ MAX_LISTED = 3
 
 CALLER_COLOR = HUES["orange"]
 IDLE_COLOR = "#c5ccd6"
-RIM_COLOR = "#1b2230"
-SIDE_COLORS = "#e69f00", "#a05fb8", "#1b2230", "#d55e00"
 OUTSIDER_PLACE = -1.0, -1.0
 NODE_COLORS = ROLE_COLORS | {"useful": HUES["blue"], "lost": IDLE_COLOR}
 """The color of a node, by the role of the message that reached it."""
@@ -53,7 +53,10 @@ MEANINGS: dict[str, dict[Role, str]] = {
 
 
 class Arrow(NamedTuple):
-    """One message of the route; `label` is its hop, or empty."""
+    """One message of the route; `label` is its hop, or empty.
+
+    One that `recedes` is drawn faintly, behind the others.
+    """
 
     source: str
     target: str
@@ -61,6 +64,7 @@ class Arrow(NamedTuple):
     number: int
     label: str
     leads: bool
+    recedes: bool
 
 
 class Route(NamedTuple):
@@ -92,8 +96,11 @@ def layout_beside_figure(layout: str | None, graph: Any) -> str | Positions | No
     return evened_out(places(graph, "force"))
 
 
-def route_of(story: Story) -> Route:
-    """Return the route of a story, with one arrow for equal messages on a link."""
+def route_of(story: Story, nodes: int = 0) -> Route:
+    """Return the route of a story, with one arrow for equal messages on a link.
+
+    `nodes` is the size of the overlay.
+    """
     links: dict[tuple[str, str, bool], StoryMessage] = {}
     for message in sorted(
         story.forward, key=lambda sent: (not sent.leads, not sent.is_first)
@@ -111,12 +118,14 @@ def route_of(story: Story) -> Route:
     chosen = sorted(chosen[:MAX_LINES], key=lambda message: message.number)
     is_numbered = len(chosen) <= MAX_NUMBERED
     arrows = [_arrow(message, is_numbered) for message in chosen]
+    if nodes > MAX_NODES_IN_FRONT or len(arrows) > MAX_REPEATS:
+        arrows = _with_result_in_front(arrows)
     fills = {
         sent.target: NODE_COLORS[sent.role] for sent in story.forward if sent.is_first
     }
     ends = dict.fromkeys(story.finders, ROLE_COLORS["result"])
     ends[story.origin] = CALLER_COLOR
-    involved = {name for arrow in arrows for name in arrow[:2]}
+    involved = {name for arrow in arrows if not arrow.recedes for name in arrow[:2]}
     if len(involved) > MAX_NAMED:
         involved = {arrow.target for arrow in arrows if arrow.leads}
     named = [story.origin, *story.finders[:MAX_NAMED], *sorted(involved)]
@@ -133,11 +142,23 @@ def _arrow(message: StoryMessage, is_numbered: bool) -> Arrow:
     has_label = (is_numbered or message.leads) and message.role != "lost"
     label = str(message.hop) if has_label else ""
     ends = message.source, message.target
-    return Arrow(*ends, message.role, message.number, label, message.leads)
+    return Arrow(*ends, message.role, message.number, label, message.leads, False)
+
+
+def _with_result_in_front(arrows: list[Arrow]) -> list[Arrow]:
+    """Let all but the route to the result recede; without one, all but new copies."""
+    front = {arrow for arrow in arrows if arrow.leads}
+    front = front or {arrow for arrow in arrows if arrow.role == "useful"}
+    return [
+        arrow._replace(label="", recedes=True)
+        if front and arrow not in front
+        else arrow
+        for arrow in arrows
+    ]
 
 
 def _legend(story: Story) -> Iterator[Swatch]:
-    yield Swatch("dot", CALLER_COLOR, "attacker" if story.is_attack else "caller")
+    yield Swatch("ringed", CALLER_COLOR, "attacker" if story.is_attack else "caller")
     meanings = MEANINGS[story.route] | {"other": "to a node already reached"}
     # A trace does not know whether a request or its reply was lost.
     meanings["lost"] = "lost" if story.cost.parts else "no answer"
@@ -157,7 +178,7 @@ def _legend(story: Story) -> Iterator[Swatch]:
         meaning = "led to the result" if story.finders else "its reply ended the call"
         yield Swatch("line", ROLE_COLORS["result"], meaning)
     if story.finders:
-        yield Swatch("dot", ROLE_COLORS["result"], "gave the result")
+        yield Swatch("ringed", ROLE_COLORS["result"], "gave the result")
 
 
 def with_route(picture: Picture, route: Route) -> Picture:
@@ -179,11 +200,15 @@ def with_route(picture: Picture, route: Route) -> Picture:
             titles.get(arrow.number, f"{arrow.source} to {arrow.target}"),
             arrow.label,
             arrow.leads,
+            arrow.recedes,
         )
         for arrow in sorted(arrows, key=lambda arrow: (arrow.leads, arrow.number))
     ]
     has_state = picture.scene is not None and not picture.scene.legend.is_of_operation
     dots = tuple(_marked(dot, route, keeps_color=has_state) for dot in picture.dots)
+    if len(dots) > MAX_NODES_IN_FRONT:
+        named = {*route.named, *(dot.name for dot in dots if dot.shape == "ghost")}
+        dots = tuple(x if x.name in named else x._replace(label="") for x in dots)
     used = {dot.fill for dot in dots}
     return picture._replace(
         dots=dots,
@@ -203,31 +228,6 @@ def _with_outsider(picture: Picture, name: str) -> Picture:
     return picture._replace(dots=(*picture.dots, dot), caption=caption)
 
 
-def with_sides(picture: Picture, notes: Iterable[Note]) -> Picture:
-    """Return a picture in which each node has a ring for its side of the partitions."""
-    partitions = [
-        note.groups
-        for note in notes
-        if note.until_s is None and any(len(group) > 1 for group in note.groups)
-    ]
-    sides: dict[tuple[tuple[bool, ...], ...], list[str]] = {}
-    for name in (dot.name for dot in picture.dots):
-        side = tuple(tuple(name in group for group in groups) for groups in partitions)
-        if any(map(any, side)):
-            sides.setdefault(side, []).append(name)
-    rings: dict[str, str] = {}
-    legend = list(picture.legend)
-    for color, names in zip(cycle(SIDE_COLORS), sides.values()):
-        rings |= dict.fromkeys(names, color)
-        size = counted(len(names), "node")
-        legend.append(Swatch("side", color, f"one side of the partition: {size}"))
-    dots = tuple(
-        dot._replace(ring=rings[dot.name], ring_width=4.0) if dot.name in rings else dot
-        for dot in picture.dots
-    )
-    return picture._replace(dots=dots, legend=tuple(legend))
-
-
 def _marked(dot: NodeMarker, route: Route, *, keeps_color: bool) -> NodeMarker:
     """Return a node in its color for the route, unless its own color says more."""
     is_dead = dot.shape == "ghost"
@@ -237,9 +237,9 @@ def _marked(dot: NodeMarker, route: Route, *, keeps_color: bool) -> NodeMarker:
     is_plain = dot.fill == STATE_COLORS["alive"]
     if dot.name in route.ends:
         color = route.fills[dot.name]
-        dot = dot._replace(size=1.3 * dot.size, ring=color, ring_width=3.5)
+        dot = dot._replace(ring=color, ring_width=3.5, is_ringed=True)
         if not is_dead and (is_plain or not keeps_color):
-            dot = dot._replace(fill=color, ring=RIM_COLOR, ring_width=2.0)
+            dot = dot._replace(fill=color)
     elif is_plain:
         dot = dot._replace(fill=route.fills.get(dot.name, IDLE_COLOR))
     return dot

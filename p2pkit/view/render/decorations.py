@@ -299,7 +299,7 @@ def above_nodes(drawing: Drawing, scene: Scene) -> Iterator[str]:
             top = y + radius + 3 + CELL_PX * (i // columns)
             hue = look_color(scene, color) or EMPTY
             yield box(left, top, CELL_PX - 1, CELL_PX - 1, hue)
-        if look.badge and drawing.has_room_for_badge(name):
+        if name in drawing.badges and drawing.has_room_for_badge(name):
             yield text_on(fills[name], look.badge, x, y)
-        elif look.badge and f"{name}: {look.badge}" not in labels:
+        elif name in drawing.badges and f"{name}: {look.badge}" not in labels:
             yield small_text(look.badge, x, y)

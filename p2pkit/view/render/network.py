@@ -3,15 +3,18 @@
 import logging
 from collections.abc import Mapping, Sequence
 from importlib.util import find_spec
-from math import ceil, cos, sin, tau
+from math import ceil, cos, dist, sin, tau
 from typing import Any, TypeVar
 
 from p2pkit.core import short
 from p2pkit.observe.frames import Scene
 from p2pkit.scenes.story import Story
 from p2pkit.view.model.layout import Position
+from p2pkit.view.model.links import is_sparse, link_opacity
+from p2pkit.view.model.partition import CUT_COLOR, STOPPED_LABEL
 from p2pkit.view.model.picture import (
     ATTACKER_COLOR,
+    EDGE_COLOR,
     KEY_COLOR,
     KEY_MARKER,
     POISONED_LABEL,
@@ -22,7 +25,7 @@ from p2pkit.view.model.picture import (
     Picture,
     Swatch,
 )
-from p2pkit.view.render.svg import MAX_NUMBERED_HOPS
+from p2pkit.view.render.svg import MAX_NUMBERED_HOPS, RECEDED_OPACITY
 
 SCALE = 400
 """Distance from the center of the drawing to its edge, in vis-network units."""
@@ -35,7 +38,10 @@ OPTIONS: dict[str, Any] = {
 }
 
 
-FAINT_COLOR = "rgba(120,130,145,{:.2f})"
+DASH_LENGTH = 10
+
+PAGE_MARKS = {"ringed": "large", "side": "ring"}
+"""The marks that a page draws differently from a still."""
 
 ROUTE_PREFIX = "step-"
 """What the ids of a route's edges begin with."""
@@ -145,13 +151,17 @@ def _legend(picture: Picture) -> list[Swatch]:
     """Return the entries for what a page has: nodes, plain links, and the route."""
     absent = "edge", "line", "ring", "diamond"
     taken = {(entry.mark, entry.color) for entry in picture.hop_legend}
+    taken |= {("dot", color) for mark, color in taken if mark == "ringed"}
     own = [
         entry
         for entry in picture.legend
         if entry.mark not in absent or entry.text == POISONED_LABEL
-        if (entry.mark, entry.color) not in taken
+        if (entry.mark, entry.color) not in taken and entry.text != STOPPED_LABEL
     ]
-    return [*own, *picture.hop_legend]
+    return [
+        entry._replace(mark=PAGE_MARKS.get(entry.mark, entry.mark))
+        for entry in (*own, *picture.hop_legend)
+    ]
 
 
 def _caption(picture: Picture) -> str:
@@ -188,23 +198,42 @@ def _bent_to_circle(row: list[NodeMarker]) -> list[NodeMarker]:
 def _edges(picture: Picture, hidden: Sequence[Line] = ()) -> list[dict[str, Any]]:
     groups = (group for group in picture.edge_groups if group.kind == POISONED_LABEL)
     poisoned = {pair for group in groups for pair in group.pairs}
-    faint = FAINT_COLOR.format(
-        min(0.5, max(0.05, 5 / (len(picture.links) or 1) ** 0.5))
-    )
+    size = len(picture.links) // 2, len(picture.dots)
+    opacity = link_opacity(*size) / 2  # a link's two edges cover each other
+    faint = _translucent(EDGE_COLOR, opacity)
+    usual = {"width": 2} if is_sparse(*size) else {}
+    cut = {"color": _translucent(CUT_COLOR, 1.5 * opacity), "dashes": True}
+    cut = {"hidden": True} if picture.has_islands else cut
     edges = []
     for a, b in picture.links:
         color = ATTACKER_COLOR if (min(a, b), max(a, b)) in poisoned else faint
-        edges.append({"id": link_id(a, b), "from": a, "to": b, "color": color})
+        edge = {"id": link_id(a, b), "from": a, "to": b, "color": color, **usual}
+        edges.append(edge | cut if picture.sides and picture.is_cut(a, b) else edge)
+    places = {dot.name: dot.place for dot in picture.dots}
     is_numbered = len(picture.path) <= MAX_NUMBERED_HOPS
     # A line has the number of its message, and replies are no part of the route.
     route = sorted([*picture.path, *hidden], key=lambda line: line.number)
     hidden_numbers = {line.number for line in hidden}
     for step, line in enumerate(route, start=1):
         edge = {"id": f"{ROUTE_PREFIX}{step}", **_step_options(line, is_numbered)}
+        if line.reach is not None:
+            length = SCALE * dist(places[line.source], places[line.target])
+            edge |= _ending_after(line.reach * length)
         if line.number in hidden_numbers:
             edge["hidden"] = True
         edges.append(edge)
     return edges
+
+
+def _ending_after(length: float) -> dict[str, Any]:
+    """Return the options of a dashed edge that ends early, in a gap without end."""
+    dashes = [DASH_LENGTH] * (2 * round(length / DASH_LENGTH / 2))
+    return {"dashes": [*dashes, 0, 10 * SCALE], "arrows": ""}
+
+
+def _translucent(color: str, opacity: float) -> str:
+    red, green, blue = bytes.fromhex(color.removeprefix("#"))
+    return f"rgba({red},{green},{blue},{opacity:.2f})"
 
 
 def _scaled(place: Position) -> dict[str, float]:
@@ -212,6 +241,10 @@ def _scaled(place: Position) -> dict[str, float]:
 
 
 def _node_options(dot: NodeMarker, size: float) -> dict[str, Any]:
+    if dot.is_ringed:
+        dot = dot._replace(size=1.4 * dot.size, ring_width=5.0)
+    if dot.side_color:
+        dot = dot._replace(ring=dot.side_color, ring_width=3.0)
     return {
         "id": dot.name,
         "label": (f"{dot.label} ✕" if dot.shape == "ghost" else dot.label)
@@ -229,13 +262,14 @@ def _node_options(dot: NodeMarker, size: float) -> dict[str, Any]:
 
 def _step_options(line: Line, is_numbered: bool) -> dict[str, Any]:
     number = str(line.number) if is_numbered else ""
+    color = line.drawn_color
     return {
         "from": line.source,
         "to": line.target,
         "label": number if line.label is None else line.label,
         "font": {"size": 20, "strokeWidth": 5},
         "title": line.title,
-        "color": ROLE_COLORS["result"] if line.leads else line.color,
+        "color": _translucent(color, RECEDED_OPACITY) if line.recedes else color,
         "width": 5 if line.leads else 1.5 * line.width,
         "dashes": line.dashed,
         "arrows": "to",

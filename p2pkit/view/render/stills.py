@@ -28,6 +28,7 @@ from p2pkit.scenes.path_story import story_of_path
 from p2pkit.scenes.story import Story
 from p2pkit.view.browser import write_page
 from p2pkit.view.model.layout import Layouter, Position, default_layout, overlay_of
+from p2pkit.view.model.partition import has_free_positions, sides_of, with_sides
 from p2pkit.view.model.picture import (
     ColorBy,
     OperationScene,
@@ -40,7 +41,6 @@ from p2pkit.view.model.route import (
     layout_beside_figure,
     route_of,
     with_route,
-    with_sides,
 )
 from p2pkit.view.render.network import vis_model, whole_network
 from p2pkit.view.render.operation.figure import (
@@ -128,12 +128,16 @@ def still_of_view(
     style: Mapping[str, Any],
     events: Any,
     call: Call | None,
+    *,
+    may_split: bool = False,
 ) -> Still:
-    """Return the still that shows what a view shows, with all of its links."""
+    """Return the still that shows what a view shows, with all of its links.
+
+    With `may_split`, the sides of a partition may leave the positions in `layout`.
+    """
     graph = _graph_with_tips(overlay, events)
-    shown = _draw(overlay, graph, path, layout, style, None, events, call, is_view=True)
-    shown.picture = with_sides(shown.picture, _notes_of(overlay))
-    return shown
+    flags = {"is_view": True, "may_split": may_split}
+    return _draw(overlay, graph, path, layout, style, None, events, call, **flags)
 
 
 def _notes_of(overlay: Any) -> Iterable[Note]:
@@ -153,12 +157,18 @@ def _draw(
     call: Call | None,
     *,
     is_view: bool = False,
+    may_split: bool = False,
 ) -> Still:
     scene = overlay if isinstance(overlay, Scene) else Scene()
     if isinstance(overlay, Cluster):
         scene = _scene_of_path(overlay, graph, path, events, source)
-    if layout is None and not any(look.position for look in scene.looks.values()):
+    is_default = layout is None
+    if is_default and not any(look.position for look in scene.looks.values()):
         layout = _usual_layout(overlay, graph, call)
+        has_partition = len(sides_of(graph, _notes_of(overlay))) > 1
+        if layout == "id-tree" and (has_partition or (call and call.story.forward)):
+            layout = layout_beside_figure(layout, graph)
+            may_split = True
     if scene.looks or scene.holdings or scene.blocks:
         graph = graph.copy()
         graph.graph.update(scene=scene, looks=scene.looks)
@@ -174,10 +184,13 @@ def _draw(
     meters = (meter for meter in _attack_meters(overlay) if meter.share is not None)
     meter_labels = (f"{meter.label.lower()} {meter.share:.0%}" for meter in meters)
     drawn = drawn._replace(caption="; ".join([drawn.caption, *meter_labels]))
+    if call and call.story.forward:
+        drawn = with_route(drawn, route_of(call.story, len(graph)))
+    may_split |= has_free_positions(drawn.layout, is_default=is_default)
+    shown = Still(with_sides(drawn, _notes_of(overlay), may_move=may_split))
     if call is None:
-        return Still(drawn)
+        return shown
     story = call.story
-    shown = Still(with_route(drawn, route_of(story)) if story.forward else drawn)
     kinds = (kind for *_, kind in graph.edges.data("kind"))
     hints = chain([call.description.layout], kinds)
     shown._figure = call.figure or draw_figure(story, graph, hints, drawn.layout, scene)
@@ -194,8 +207,6 @@ def _usual_layout(
     layout = default_layout(overlay, described)
     if isinstance(layout, Mapping):  # outside peers need a place too
         return Layouter(layout).update(graph)
-    if call and call.story.forward:
-        return layout_beside_figure(layout, graph)
     return layout
 
 

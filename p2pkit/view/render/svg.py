@@ -5,7 +5,7 @@ from __future__ import annotations
 import base64
 from collections import Counter
 from collections.abc import Iterable, Sequence
-from itertools import pairwise
+from itertools import combinations, pairwise
 from math import ceil, cos, dist, hypot, pi, sin, sqrt
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -13,16 +13,18 @@ from typing import Any, NamedTuple
 from p2pkit.core import LocalProtocolError
 from p2pkit.core.libraries import load
 from p2pkit.view.model.layout import Position, angle_in_turns, spread_on_circle
+from p2pkit.view.model.links import link_opacity
+from p2pkit.view.model.partition import CUT_COLOR
 from p2pkit.view.model.picture import (
     EDGE_COLOR,
     KEY_COLOR,
-    ROLE_COLORS,
     EdgeGroup,
     Line,
     NodeMarker,
     Picture,
     Swatch,
 )
+from p2pkit.view.model.route import MAX_NODES_IN_FRONT
 from p2pkit.view.render import decorations
 from p2pkit.view.render.charts import charts
 from p2pkit.view.render.shapes import (
@@ -43,7 +45,15 @@ SIZE = 640
 
 CENTER = SIZE / 2
 
-DEAD_COLOR = "#b3261e"
+DEAD_COLOR = "#1b2230"
+
+RECEDED_OPACITY = 0.3
+
+RING_GAP = 4
+"""Pixels between a node and the ring that makes it stand out."""
+
+GROUND_MARGIN = 7
+"""Pixels between the nodes of a partition's side and the rim of its ground."""
 
 # Radius of a circular layout and half-width of any other, in pixels.
 CIRCLE_RADIUS = 250
@@ -114,11 +124,15 @@ class Drawing:
         self.points = {dot.name: self.point(dot.place) for dot in picture.dots}
         looks = picture.scene.living_looks() if picture.scene else {}
         self.badges = {name: x.badge for name, x in looks.items() if x.badge}
+        if picture.path and count > MAX_NODES_IN_FRONT:
+            self.badges = {}  # they would hide the route
         usual = self._usual_radius(count)
         self.radii = {dot.name: usual * dot.size for dot in picture.dots}
         self.reaches = self.radii | {
             name: decorations.reach(x, self.radii[name]) for name, x in looks.items()
         }
+        for name in (dot.name for dot in picture.dots if dot.is_ringed):
+            self.reaches[name] = max(self.reaches[name], self.radii[name] + RING_GAP)
         self._repeats = _repeat_counts(picture.path)
         self.labels = self._place_labels()
         self.left, self.top, right, bottom = self._bounds()
@@ -181,6 +195,7 @@ class Drawing:
         for name, (x, y) in self.points.items():
             is_boxed = name in looks and looks[name].group
             margin = decorations.GROUP_MARGIN + 16 if is_boxed else 4
+            margin += GROUND_MARGIN if name in picture.sides else 0
             discs.append((x, y, self.reaches[name] + margin))
         boxes = [(x - r, y - r, x + r, y + r) for x, y, r in discs]
         boxes += map(label_bounds, self.labels)
@@ -213,7 +228,12 @@ class Drawing:
         """Return a hop's curve, which keeps clear of earlier hops on its link."""
         start, (x, y), end = self.bend(line.source, line.target)
         aside_x, aside_y = self._parallel_offset(line)
-        return start, (x + aside_x, y + aside_y), end
+        control = x + aside_x, y + aside_y
+        if line.reach is None:
+            return start, control, end
+        stop = _point_on_curve((start, control, end), line.reach)
+        x, y = (a + (b - a) * line.reach for a, b in zip(start, control, strict=True))
+        return start, (x, y), stop
 
     def bend(self, source: str, target: str) -> Curve:
         """Return the curve between two nodes: inside a circle, or below a row."""
@@ -283,7 +303,7 @@ class Drawing:
         def covered(spot: Position) -> int:
             return sum(_overlap(_square(spot, 8), box) for box in boxes)
 
-        for line in path:
+        for line in sorted(path, key=lambda line: not line.leads):
             spots = (_point_on_curve(self.curve(line), t) for t in NUMBER_POSITIONS)
             if free := [
                 spot
@@ -296,7 +316,10 @@ class Drawing:
     def opacity(self, strand: EdgeGroup) -> float:
         """Return the opacity of an edge group: the more edges, the fainter."""
         faint = 0.3 if self.picture.backdrop else 1.0
-        if self.picture.path and strand.color != EDGE_COLOR:
+        if strand.color in (EDGE_COLOR, CUT_COLOR):
+            links = len(self.picture.edges)
+            return faint * link_opacity(links, len(self.points))
+        if self.picture.path:
             faint *= 0.4
         return faint * max(0.15, min(1.0, 150 / max(len(strand.pairs), 1)))
 
@@ -543,6 +566,7 @@ def _overlay_parts(drawing: Drawing) -> list[str]:
     picture = drawing.picture
     scene = picture.scene
     return [
+        *_sides_svg(drawing),
         _branches_svg(drawing),
         *(_edge_group(strand, drawing) for strand in picture.edge_groups),
         *(decorations.below_nodes(drawing, scene) if scene else ()),
@@ -555,6 +579,43 @@ def _overlay_parts(drawing: Drawing) -> list[str]:
         _key_svg(drawing),
         *(_label_svg(label) for label in drawing.labels),
     ]
+
+
+def _sides_svg(drawing: Drawing) -> list[str]:
+    """Return a ground for each side of a partition; halos if they do not lie apart."""
+    picture = drawing.picture
+    dots = [dot for dot in picture.dots if dot.side_color]
+    squares: dict[tuple[int, str], list[tuple[float, ...]]] = {}
+    for dot in dots:
+        half = drawing.radii[dot.name] + GROUND_MARGIN
+        side = picture.sides[dot.name], dot.side_color
+        squares.setdefault(side, []).append(_square(drawing.points[dot.name], half))
+    boxes = []
+    for members in squares.values():
+        lefts, tops, rights, bottoms = zip(*members, strict=True)
+        boxes.append((min(lefts), min(tops), max(rights), max(bottoms)))
+    if any(_overlap(a, b) for a, b in combinations(boxes, 2)):
+        return [_halo_svg(dot, drawing) for dot in dots]
+    return [
+        _ground_svg(box, color, 2 * GROUND_MARGIN)
+        for box, (_, color) in zip(boxes, squares, strict=True)
+    ]
+
+
+def _halo_svg(dot: NodeMarker, drawing: Drawing) -> str:
+    radius = drawing.radii[dot.name]
+    radius = min(2.3 * radius, radius + GROUND_MARGIN)
+    style = f'fill="{dot.side_color}" opacity=".8"'
+    return shape("dot", drawing.points[dot.name], radius, style)
+
+
+def _ground_svg(box: Sequence[float], color: str, corner: float) -> str:
+    left, top, right, bottom = box
+    return (
+        f'<rect x="{left:.1f}" y="{top:.1f}" width="{right - left:.1f}" '
+        f'height="{bottom - top:.1f}" rx="{corner}" fill="{color}" fill-opacity=".13" '
+        f'stroke="{color}" stroke-width="2"/>'
+    )
 
 
 def _key_svg(drawing: Drawing) -> str:
@@ -593,25 +654,30 @@ def _dashes(dashes: str) -> str:
 
 def _hop_svg(line: Line, drawing: Drawing) -> str:
     (x1, y1), (xc, yc), (x2, y2) = curve = drawing.curve(line)
+    color = line.drawn_color
     tip = ""
-    if len(drawing.picture.path) <= MAX_ARROWS:
-        tip = arrowhead(drawing.up_to_border(curve, line.target), line.color)
+    if line.reach is not None:
+        tip = _cross_svg((x2, y2), 3, CUT_COLOR, 1.5)
+    elif len(drawing.picture.path) <= MAX_ARROWS or line.leads:
+        tip = arrowhead(drawing.up_to_border(curve, line.target), color)
     dash = _dashes("5 4" if line.dashed else "")
     way = (
         f'<path d="M{x1:.0f} {y1:.0f}Q{xc:.0f} {yc:.0f} {x2:.0f} {y2:.0f}" fill="none" '
     )
-    band = f'{way}stroke="{ROLE_COLORS["result"]}" stroke-width="10" opacity=".35"/>'
-    return (
-        f'{band if line.leads else ""}{way}stroke="{line.color}" '
-        f'stroke-width="{line.width:.1f}"{dash}>'
+    band = f'{way}stroke="{color}" stroke-width="9" opacity=".4"/>'
+    hop = (
+        f'{band if line.leads else ""}{way}stroke="{color}" '
+        f'stroke-width="{2.5 if line.leads else line.width:.1f}"{dash}>'
         f"<title>{escape(line.title)}</title></path>{tip}"
     )
+    return f'<g opacity="{RECEDED_OPACITY}">{hop}</g>' if line.recedes else hop
 
 
 def _hop_number_svg(line: Line, center: Position) -> str:
     x, y = center
     return (
-        f'<circle cx="{x:.1f}" cy="{y:.1f}" r="8" fill="#fff" stroke="{line.color}"/>'
+        f'<circle cx="{x:.1f}" cy="{y:.1f}" r="8" fill="#fff" '
+        f'stroke="{line.drawn_color}"/>'
         f'<text x="{x:.1f}" y="{y + 3.5:.1f}" font-size="10" text-anchor="middle">'
         f"{line.label or line.number}</text>"
     )
@@ -622,10 +688,19 @@ def _node_svg(dot: NodeMarker, drawing: Drawing) -> str:
     radius = drawing.radii[dot.name]
     border = dot.ring_width * min(1.0, radius / 6)  # or it would hide a small fill
     style = f'fill="{dot.fill}" stroke="{dot.ring}" stroke-width="{border:.2g}"'
-    node = shape(dot.shape, center, radius, style, escape(dot.title))
+    ring = ""
+    if dot.is_ringed:
+        style = f'fill="{dot.fill}"'
+        ring = _ring_svg(center, radius + RING_GAP, dot.ring)
+    node = shape(dot.shape, center, radius, style, escape(dot.title)) + ring
     if dot.shape == "ghost":
         node += _cross_svg(center, max(3.0, 0.6 * radius), DEAD_COLOR, 2)
     return node
+
+
+def _ring_svg(center: Position, radius: float, color: str) -> str:
+    style = f'fill="none" stroke="{color}" stroke-width="2.5"'
+    return shape("dot", center, radius, style)
 
 
 def shape(
@@ -702,10 +777,14 @@ def _legend_symbol(spot: LegendSlot) -> str:
         return _legend_line(center, color, 1.5, dashes)
     if mark == "cross":
         return _cross_svg(center, 5, color, 3)
-    if mark in ("ring", "side"):
-        return shape(
-            "dot", center, 5, f'fill="none" stroke="{color}" stroke-width="2.5"'
+    if mark == "ring":
+        return _ring_svg(center, 5, color)
+    if mark == "ringed":
+        return shape("dot", center, 3.5, f'fill="{color}"') + _ring_svg(
+            center, 6.5, color
         )
+    if mark == "side":
+        return _ground_svg(_square(center, 6), color, 3)
     if mark in ("ramp", "wave"):
         return "".join(
             f'<rect x="{spot.x - 6 + 14 * i:.0f}" y="{spot.y - 6:.0f}" width="14" '
@@ -716,7 +795,10 @@ def _legend_symbol(spot: LegendSlot) -> str:
         (x, y) = center
         fill = f'fill="{color}"'
         return "".join(shape("dot", (x + 12 * i, y), 3 + 2 * i, fill) for i in range(3))
-    return shape(mark, center, 6, f'fill="{color}" stroke="#333"')
+    node = shape(
+        mark, center, 7.5 if mark == "large" else 6, f'fill="{color}" stroke="#333"'
+    )
+    return node + _cross_svg(center, 3.6, DEAD_COLOR, 2) if mark == "ghost" else node
 
 
 def _legend_line(center: Position, color: str, width: float, dashes: str) -> str:

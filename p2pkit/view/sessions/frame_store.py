@@ -7,6 +7,7 @@ from typing import Any
 from p2pkit.core import LocalProtocolError
 from p2pkit.observe.frames import Film, Frame, Mark, Scene
 from p2pkit.view.model.layout import EAGER, ID_LAYOUTS, Layouter, Position, overlay_of
+from p2pkit.view.model.partition import has_free_positions, sides_of
 from p2pkit.view.model.picture import KEY_MARKER, MESSAGE_COLORS, message_colors
 from p2pkit.view.model.route import layout_beside_figure
 from p2pkit.view.render.network import overlay_model
@@ -37,7 +38,8 @@ class FrameStore:
         self.history = History()
         self._layouter = Layouter(layout, id_bits)
         self._id_bits = id_bits
-        self._resting: Layouter | None = None  # while a figure has changed the layout
+        self._resting: Layouter | None = None  # while `make_room` has changed it
+        self._has_figure = False
         self.key: int | None = None  # the path's target key, if it is a lookup
         self.colors = message_colors(important[: len(MESSAGE_COLORS)])
         self._fixed_colors = bool(important)
@@ -58,24 +60,38 @@ class FrameStore:
         return self._is_default or self._layouter.is_free
 
     @property
+    def may_split(self) -> bool:
+        """Whether the sides of a partition may leave their places in the layout."""
+        has_left_row = self._resting is not None
+        is_default = self._is_free
+        return has_left_row or has_free_positions(self.layout, is_default=is_default)
+
+    @property
     def layout(self) -> str | None:
         """The name of the layout in use; None if it has none."""
         return self._layouter.layout
 
     def make_room(self, has_figure: bool) -> dict[str, Position]:
-        """Use the layout that suits a figure beside it, or none; return the changes."""
+        """Use a layout that suits a figure and a partition; return the changes."""
+        self._has_figure = has_figure
         before = self._layouter
-        if has_figure and self._is_default and before.layout == "id-tree":
+        may_change = before.layout == "id-tree" or self._resting is not None
+        needs_room = has_figure or (may_change and self._has_partition())
+        if needs_room and self._is_default and before.layout == "id-tree":
             layout = layout_beside_figure(before.layout, overlay_of(self.film.scene()))
             self._layouter = Layouter(layout, self._id_bits)
             self._resting = before
-        elif not has_figure and self._resting is not None:
+        elif not needs_room and self._resting is not None:
             self._layouter = self._resting
             self._resting = None
         else:
             return {}
         self._layouter.update(self.film.scene())
         return dict(self._layouter.places)
+
+    def _has_partition(self) -> bool:
+        scene = self.film.scene()
+        return len(sides_of(scene.nodes, scene.notes.values())) > 1
 
     def layout_for_still(self, scene: Scene) -> str | dict[str, Position] | None:
         """Return the layout in which a still of `scene` looks like the view."""
@@ -104,6 +120,9 @@ class FrameStore:
         places: dict[str, Position | None] = {}
         if is_due and (moved := self._layouter.update(self.film.scene())):
             places = {**moved, **self.key_position()}
+        has_faults = any(note.groups for frame in frames for note in frame.notes)
+        if has_faults and (moved := self.make_room(self._has_figure)):
+            places = {**moved, **self.key_position()}
         marks = (mark for frame in frames for mark in frame.marks)
         self.add_colors(mark.label for mark in marks if mark.kind == "message")
         return {
@@ -112,6 +131,7 @@ class FrameStore:
             "now_s": max(now_s, frames[-1].at_s),
             "frames": [plain_frame(frame) for frame in frames],
             "places": places,
+            "may_split": self.may_split,
             "colors": self.colors,
         }
 
@@ -154,14 +174,23 @@ class FrameStore:
         moved |= self._layouter.relayout(layout)
         self._is_default &= layout is None
         self._resting = self._resting if layout is None else None
-        places = {**moved, **self.key_position()}
-        return {"type": "places", "places": places, "is_free": self._is_free}
+        return self.places_message(moved)
+
+    def places_message(self, moved: Mapping[str, Position]) -> dict[str, Any]:
+        """Return the message that sends the positions of some nodes, and of the key."""
+        return {
+            "type": "places",
+            "places": {**moved, **self.key_position()},
+            "is_free": self._is_free,
+            "may_split": self.may_split,
+        }
 
     def initial_state(self, frames: Sequence[Frame]) -> dict[str, Any]:
         """Return a view's initial state: frames, positions and the first picture."""
         return {
             "film": [plain_frame(frame) for frame in frames],
             "is_free": self._is_free,
+            "may_split": self.may_split,
             "limit": MAX_HISTORY_ITEMS,
             "places": self.places,
             "colors": self.colors,

@@ -489,8 +489,7 @@ class Session:
             label = "" if key is None else f"key {short(key, self._id_bits)}"
             self._playing = {**message, "number": number, "key": label}
             self._playing["key_at"] = None if key is None else key / 2**self._id_bits
-            places = moved | self.frame_store.key_position()
-            self.broadcast({"type": "places", "places": places})
+            self.broadcast(self.frame_store.places_message(moved))
             self._tell_changes()
             self.broadcast(self._playing)
 
@@ -506,7 +505,7 @@ class Session:
         hints = chain([description.layout], (kind for *_, kind in scene.edges))
         figure = draw_figure(story, graph, hints, self.frame_store.layout, scene)
         self.call = Call(story, description, figure=figure)
-        route = route_of(story)._asdict() if story.forward else None
+        route = route_of(story, len(scene.nodes))._asdict() if story.forward else None
         return {"sentence": story.sentence, "figure": figure.parts(), "route": route}
 
     def _tell_changes(self) -> None:

@@ -1,6 +1,8 @@
 // Looks: how nodes, edges and marks are drawn. What matters differs in shape or
 // lightness too, so nothing is lost to color-blind eyes or in gray print.
 
+import { HUB_SIZE, isSparse, linkOpacity } from "./modules/links.js";
+
 const SCALE = 400; // units of vis-network from the middle of the drawing to its rim
 
 const SHAPES = { alive: "dot", paused: "diamond", dead: "dot", foreign: "square" };
@@ -9,6 +11,7 @@ const ROLE_SHAPES = ["dot", "triangle", "star", "triangleDown", "hexagon"];
 
 const MESSAGE_SHAPES = ["dot", "diamond", "square", "triangle"];
 const STATES = { alive: "alive", paused: "frozen", dead: "dead", foreign: "external" };
+const MAX_WIDE_FAINT = 700; // faint edges up to which they are wider than a hairline
 const FONT = "system-ui, sans-serif";
 
 const QUANTITIES = {
@@ -93,7 +96,7 @@ class Looks {
   // In eight steps, so that a value that hardly changes does not redraw everything.
   size(scene, node, settings, count) {
     const usual = Math.min(this.drawing.maxRadius, Math.max(3, Math.min(scene.tips.size || count <= 40 ? this.drawing.radius : 11, 1000 / Math.max(count, 1))));
-    if (!settings.size_by || settings.size_by === "state") return this.drawing.isLarge ? this.drawing.largeRadius : usual;
+    if (!settings.size_by || settings.size_by === "state") return this.drawing.isLarge ? this.drawing.largeRadius : usual * (this.drawing.view.hubs.has(node.name) ? HUB_SIZE : 1);
     const share = this.share("size", scene.quantity(node.name, settings.size_by));
     return usual * (0.6 + 1.8 * Math.round(7 * share) / 7);
   }
@@ -125,17 +128,21 @@ class Looks {
 
   // The fewer edges of a kind there are, the stronger each is drawn.
   edge(scene, kind, isCut) {
-    const count = this.counts.get(kind) ?? 1, isSparse = count < 400 && count < 8 * scene.nodes.size;
-    const style = scene.legend.edges[kind], isFaint = isCut || style === "faint" || Boolean(this.drawing.view.player.route);
-    const strength = isCut ? 0.12 : isFaint ? clamp(7 / Math.sqrt(count), 0.08, style && style !== "faint" ? 0.45 : 0.28) : style ? 0.9 : isSparse ? 0.75 : clamp(8 / Math.sqrt(count), 0.25, 0.6);
-    const color = (isCut ? this.inks.danger : this.kindColor(kind)) + Math.round(255 * strength).toString(16).padStart(2, "0");
-    return { color: { color, hover: color, highlight: color }, width: isFaint || !isSparse ? 1 : style ? 3 : 2, dashes: isCut };
+    const links = Math.min(this.counts.get(kind) ?? 1, scene.pairs.size), isClear = isSparse(links, scene.nodes.size);
+    const style = scene.legend.edges[kind], usual = linkOpacity(links, scene.nodes.size);
+    const hasRoute = Boolean(this.drawing.view.player.route), isStressed = style && style !== "faint" && !hasRoute;
+    const strength = isStressed || (isCut && isClear) ? 0.9 : hasRoute || style || isCut ? usual : Math.max(usual + 0.1, 0.25);
+    const color = translucent(isCut ? this.inks.danger : this.kindColor(kind), strength);
+    // Widths are in units of vis-network, of which two make a pixel beside a figure.
+    const width = !isClear ? 1 : this.drawing.isLarge && !isStressed ? 2 : 3;
+    return { color: { color, hover: color, highlight: color }, width, dashes: isCut && [8, 8] };
   }
 
+  // Of a dense kind, whose edges are stressed for one node only.
   faintEdge(scene, isCut) {
-    const strength = clamp(3 / Math.sqrt(2 ** Math.round(Math.log2(scene.pairs.size))), 0.05, 0.25);
-    const color = (isCut ? this.inks.danger : this.inks.edge) + Math.round(255 * strength).toString(16).padStart(2, "0");
-    return { color: { color, hover: color, highlight: color }, width: 1, dashes: false };
+    const strength = linkOpacity(scene.pairs.size, Infinity);
+    const color = translucent(isCut ? this.inks.danger : this.inks.edge, isCut ? 0.6 * strength : strength);
+    return { color: { color, hover: color, highlight: color }, width: scene.pairs.size < MAX_WIDE_FAINT ? 1.6 : 1, dashes: false };
   }
 
   poisonedEdge() {
@@ -155,7 +162,7 @@ class Looks {
   }
 
   sideColor(side) {
-    return this.inks[`side-${"abc"[side % 3]}`];
+    return this.inks[`side-${"abcd"[side % 4]}`];
   }
 
   blockColor({ number }) {
@@ -194,9 +201,13 @@ class Looks {
       if (settings.color_by !== "state" && state === "alive") continue;
       if (state === "alive" && (this.drawing.colorsAll || this.drawing.view.player.route)) continue;
       if (state === "alive" && [...roles].some((role) => !ADDED_SHAPES.has(role))) continue;
+      if (state === "dead" && !this.drawing.isLarge) {
+        rows.push(["cross", this.inks.ink, STATES.dead]);
+        continue;
+      }
       const mark = state === "dead" ? "ghost" : SHAPES[state];
       const color = settings.color_by === "state" || state === "foreign" ? this.colors.states[state] : this.inks.muted;
-      rows.push([mark, state === "dead" && this.drawing.isLarge ? this.inks.paper : color, STATES[state]]);
+      rows.push([mark, state === "dead" ? this.inks.paper : color, STATES[state]]);
     }
     const alive = settings.color_by === "state" && !scene.tips.size && !this.drawing.colorsAll ? this.colors.states.alive : this.inks.muted;
     for (const role of this.roles.filter((one) => roles.has(one))) {
@@ -211,7 +222,13 @@ class Looks {
     }
     const kinds = scene.kinds().filter((kind) => settings.kinds?.includes(kind) ?? true);
     const isRow = this.drawing.axis?.isRow || scene.nodes.size > MAX_LABELS;
-    for (const kind of kinds) rows.push(!this.drawing.isLocal(kind) ? ["line", this.kindColor(kind), kind] : isRow ? ["line", this.drawing.localColor(kind), `${kind} (of one node)`] : ["line", this.inks.edge, kind]);
+    for (const kind of kinds) {
+      if (!this.drawing.isLocal(kind)) rows.push(["line thin", this.edge(scene, kind, false).color.color, kind]);
+      else if (isRow) rows.push(["line thin", this.drawing.localColor(kind), `${kind} (of one node)`]);
+      else rows.push(["line thin", translucent(this.inks.edge, 0.35), kind]);
+    }
+    if (this.drawing.view.hasCutLinks) rows.push(["dash thin", this.inks.danger, "cut link"]);
+    if (this.drawing.view.hubs.size) rows.push(["large", this.inks.muted, "hub"]);
     if (this.roles.includes(ATTACKER)) {
       const honest = [...scene.edges.values()].filter(([source]) => !scene.isAttacker(source));
       const poisoned = honest.filter((edge) => scene.isPoisoned(edge)).length;
@@ -229,6 +246,7 @@ class Looks {
 }
 
 const clamp = (value, low, high) => Math.min(Math.max(value, low), high);
+const translucent = (color, opacity) => color + Math.round(255 * opacity).toString(16).padStart(2, "0");
 const round = (value) => Math.round(value * 10) / 10;
 
 // Two digits that mean something: 0.53, 4.1, 270, 12k.

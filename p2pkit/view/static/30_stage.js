@@ -4,6 +4,7 @@ const MAX_LABELS = 250; // nodes up to which names are written beside them
 const MAX_PAIRS = 10000; // edges drawn at most: more make a gray disc and a slow page
 const MARGIN_PX = [54, 40]; // around the drawing, for names and the key
 const LARGE_MARGIN_PX = [10, 10]; // where the names are inside the nodes
+const ISLAND_MARGIN_PX = [30, 52]; // the sides of a partition need the width, and its sizes stand above them
 const EASE_MS = 500; // how long a node takes to its new place
 
 // One copy of vis-network a page, however many views: half a megabyte of script each.
@@ -172,7 +173,7 @@ class Stage {
     if (!this.hasSize || !places.length) return;
     const spans = ["x", "y"].map((axis) => places.reduce(([a, b], one) => [Math.min(a, one[axis]), Math.max(b, one[axis])], [Infinity, -Infinity]));
     const sizes = [this.holder.clientWidth / magnified, this.holder.clientHeight / magnified];
-    const usual = drawing.isLarge ? LARGE_MARGIN_PX : MARGIN_PX;
+    const usual = drawing.view.shores ? ISLAND_MARGIN_PX : drawing.isLarge ? LARGE_MARGIN_PX : MARGIN_PX;
     const margins = sizes.map((size, i) => (nameMargins ? Math.min(nameMargins[i], size / 5) : Math.min(usual[i], size / 8)));
     const scaleBeside = (taken) => Math.min(drawing.axis || drawing.isLarge ? 2.5 : 1.2, ...spans.map(([low, high], i) =>
       (sizes[i] - taken[i] - 2 * margins[i]) / Math.max(high - low, 1)));

@@ -112,6 +112,7 @@ class Labels extends Layer {
     const { axis, viewer } = view.drawing, onRing = axis && !axis.isRow ? viewer?.name : null;
     const usual = view.guide || view.player.route ? null : onRing;
     this.paintNeighbors(context, stage.hovered ?? (pointed.length ? null : view.player.hops.length ? usual : node ?? usual));
+    if (view.sides.size) this.room.take([0, 0], [2 * (view.faults.offsetLeft + view.faults.offsetWidth), 2 * (view.faults.offsetTop + view.faults.offsetHeight)]);
     // The nodes that the reader looks for get their names first; captions name those of a path.
     const first = [node, stage.hovered, ...pointed.slice(0, MAX_NEEDED)], { involved, current, route } = view.player;
     const dead = view.guide ? [] : view.scene.names("dead"), joined = view.isLive && !view.guide ? [...view.joined.keys()].filter((name) => !dead.includes(name)) : [];
@@ -130,7 +131,7 @@ class Labels extends Layer {
     for (const name of joined) this.ring(context, name, this.looks.colors.roles.result, 3, [4, 3]);
     for (const name of dead) if (stage.shown.nodes.has(name)) this.paintCrash(context, name);
     for (const name of pointed) this.ring(context, name, inks.accent, 4);
-    for (const name of view.picker.names) this.ring(context, name, inks["side-a"], 4);
+    for (const name of view.picker.names) this.ring(context, name, this.looks.sideColor(0), 4);
     if (node) this.ring(context, node, inks.ink, 2.5);
     paintNames(context, this, tags);
     const others = !presented.length && stage.shown.nodes.size <= (route ? MAX_LABELS_BESIDE_ROUTE : MAX_LABELS) ? [...stage.shown.nodes.keys()].filter((name) => !needed.includes(name)) : [];
@@ -233,23 +234,6 @@ class Labels extends Layer {
   name(context, name, spot, font, isNeeded) {
     Object.assign(context, { font, textAlign: "center" });
     this.write(context, name, ...spot, isNeeded ? this.looks.inks.ink : this.looks.inks.muted);
-  }
-}
-
-// Under the graph, in its own units: a colored ground for each side of a partition.
-function paintSides(context, { scene, stage, looks }) {
-  const sides = scene.sides(), grounds = new Map();
-  for (const [name, side] of sides) {
-    const body = stage.network.body.nodes[name];
-    if (!body) continue;
-    if (!grounds.has(side)) grounds.set(side, new Path2D());
-    const radius = 2.9 * body.options.size;
-    grounds.get(side).moveTo(body.x + radius, body.y);
-    grounds.get(side).arc(body.x, body.y, radius, 0, 7);
-  }
-  for (const [side, ground] of grounds) {
-    context.fillStyle = `${looks.sideColor(side)}66`;
-    context.fill(ground);
   }
 }
 

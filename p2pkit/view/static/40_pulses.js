@@ -2,6 +2,9 @@
 // fly by the wall clock; marks of the recording, placed by the moment shown; and, in slow or
 // paused virtual time, the simulator's own queue ("flights").
 
+import { lostAt } from "./modules/partition.js";
+
+const LOST_AT = 0.6; // the share of its way after which a lost message ends, if no partition stops it
 const MAX_PULSES = 1500; // drawn or waiting; further ones are left out
 const SHORTEST_MS = 400, LONGEST_MS = 2500; // how long a message is seen
 const MAX_STRETCH = 10; // by which the speed lengthens or shortens a live pulse
@@ -137,7 +140,8 @@ class Pulses extends Layer {
       if (!ends) continue;
       const look = this.looks.message(mark.label);
       if (!byType.has(look)) byType.set(look, []);
-      byType.get(look).push([mark, shortened(ends, this.radius(mark.source), this.radius(mark.target)), mark.ok ? share : Math.min(share, 0.6)]);
+      const last = mark.ok ? Infinity : lostAt(this.view, mark) ?? LOST_AT;
+      byType.get(look).push([mark, shortened(ends, this.radius(mark.source), this.radius(mark.target)), Math.min(share, last), share >= last]);
     }
     for (const [{ color, shape, isOther }, some] of [...byType].sort(([a], [b]) => b.isOther - a.isOther)) {
       Object.assign(context, { strokeStyle: color, fillStyle: color, lineWidth: isOther ? 1 : 1.5, globalAlpha: 0.45 });
@@ -149,9 +153,9 @@ class Pulses extends Layer {
       context.stroke();
       context.globalAlpha = 1;
       context.beginPath();
-      for (const [message, ends, share] of some) {
+      for (const [message, ends, share, isLost] of some) {
         const [x, y] = this.along(ends, share);
-        outline(context, message.ok || share < 0.6 ? shape : "cross", x, y, isOther ? 2.5 : size);
+        outline(context, isLost ? "cross" : shape, x, y, isOther ? 2.5 : size);
         if (isClickable) this.dots.push({ message, x, y });
       }
       context.fill();

@@ -2,6 +2,7 @@
 
 import { costDetails, costText, dimOthers, styleOf } from "./modules/operation.js";
 import { closePacket, openPacket } from "./modules/packet.js";
+import { lostAt } from "./modules/partition.js";
 import { Pictures } from "./modules/pictures.js";
 import { Route } from "./modules/route.js";
 import { writeSentence } from "./modules/sentence.js";
@@ -11,6 +12,7 @@ const HOVER_PX = 7; // how near the pointer must be to a hop
 const SHORTEST_HOP_MS = 250;
 const ROUTE_MS = 3500, ROUTE_STEP_MS = 300; // the replay of a route takes at most this, in all and for each step
 const MAX_NUMBERED = 40; // hops up to which each has its number on it
+const RECEDED = 0.3; // the opacity of an arrow that gives way to the route to the result
 const MAX_THICK = 24; // arrows of a route up to which all are thick
 const NUMBER_SHARES = [0.72, 0.62, 0.52, 0.82, 0.42, 0.32]; // where along a hop its number may stand
 const BEND = 0.45; // how far a hop bends toward the middle of a circle
@@ -157,7 +159,7 @@ class Player {
     const layer = this.view.pulses;
     let found = null, reach = HOVER_PX;
     for (const hop of layer.half && this.path.length && !this.view.stage.hovered ? this.arrows : []) {
-      const ends = layer.ends(hop.source, hop.target), at = ends && hop.number <= this.hops.length && ((share) => this.along(layer, ends, share));
+      const ends = layer.ends(hop.source, hop.target), at = ends && hop.number <= this.hops.length && ((share) => this.along(layer, ends, share * (lostAt(this.view, hop) ?? 1)));
       const samples = at ? 2 * Math.hypot(ends[2] - ends[0], ends[3] - ends[1]) / HOVER_PX : 0;
       for (let sample = 1; sample < samples; sample++) {
         const [along, over] = at(sample / samples), far = Math.hypot(along - x, over - y);
@@ -230,12 +232,12 @@ class Player {
     const arrows = this.route ? this.arrows.filter((hop) => !(hop.began > now)) : [...muted, ...others];
     for (const hop of [...arrows, ...(current ? [current] : [])]) {
       const ends = layer.ends(hop.source, hop.target), share = hop.moving ? Math.min(1, (now - hop.began) / hop.lasts_ms) : 1;
-      context.globalAlpha = current && hop !== current ? 0.3 : styleOf(hop).isMuted && !current && !this.route ? 0.55 : 1;
+      context.globalAlpha = current && hop !== current ? 0.3 : hop.recedes ? RECEDED : styleOf(hop).isMuted && !current && !this.route ? 0.55 : 1;
       if (ends) this.paintHop(context, layer, hop, ends, share, hop === current);
     }
     context.globalAlpha = 1;
     for (const name of current?.returned ?? []) layer.ring(context, name, this.color(current), 2.5, [4, 3]);
-    if (this.route) for (const hop of arrows) if (hop.began === undefined && hop.label) this.paintNumber(context, layer, hop, hop.label);
+    if (this.route) for (const hop of arrows.toSorted((a, b) => Boolean(b.leads) - Boolean(a.leads))) if (hop.began === undefined && hop.label) this.paintNumber(context, layer, hop, hop.label);
     if (!this.route && begun.length <= MAX_NUMBERED) for (const hop of begun) this.paintNumber(context, layer, hop, String(hop.number));
     const key = this.hops.length && this.key && !this.view.drawing.axis && layer.at(THE_KEY);
     if (!key) return;
@@ -247,8 +249,8 @@ class Player {
 
   color(hop) {
     const { looks } = this.view, { isFailed, isMuted } = styleOf(hop);
-    if (isFailed || isMuted) return isFailed ? looks.colors.failed : looks.colors.roles.wasted;
-    if (hop.role === "answer") return looks.colors.roles.result;
+    if (isFailed || (isMuted && !(hop.leads && this.route))) return isFailed ? looks.colors.failed : looks.colors.roles.wasted;
+    if (hop.role === "answer" || (hop.leads && this.route)) return looks.colors.roles.result;
     return looks.colors.roles[["back", "again"].includes(hop.role) ? "other" : "useful"];
   }
 
@@ -257,7 +259,8 @@ class Player {
     const [x1, y1, x2, y2] = ends, [bent_x, bent_y] = this.bend(layer, ends);
     // From rim to rim, so that many arrows do not hide the color of their node.
     const length = Math.hypot(x2 - x1, y2 - y1), start = Math.min(0.3, layer.radius(hop.source) / length);
-    const reach = Math.max(start, share * Math.max(0.5, 1 - (layer.radius(hop.target) + 3) / length));
+    const cut = lostAt(this.view, hop);
+    const reach = Math.max(start, share * (cut ?? Math.max(0.5, 1 - (layer.radius(hop.target) + 3) / length)));
     const [x, y] = this.along(layer, ends, reach);
     const by = between([...between([x1, y1, bent_x, bent_y], reach), x, y], start / reach);
     context.strokeStyle = context.fillStyle = this.color(hop);
@@ -266,15 +269,19 @@ class Player {
     context.moveTo(...this.along(layer, ends, start));
     context.quadraticCurveTo(...by, x, y);
     if (hop.leads) {
-      Object.assign(context, { strokeStyle: `${this.view.looks.colors.roles.result}70`, lineWidth: 11 });
+      Object.assign(context, { strokeStyle: `${this.view.looks.colors.roles.result}70`, lineWidth: 9 });
       context.stroke();
       context.strokeStyle = context.fillStyle;
     }
-    context.lineWidth = isCurrent ? 3.5 : Math.max(width, this.route ? 0.7 : 0) * (hop.leads || count <= (this.route ? MAX_THICK : MAX_NUMBERED) ? 2.5 : 1.5);
+    context.lineWidth = isCurrent ? 3.5 : Math.max(width, this.route ? 0.7 : 0) * (hop.leads || (!hop.recedes && count <= (this.route ? MAX_THICK : MAX_NUMBERED)) ? 2.5 : 1.5);
     context.setLineDash(dashes);
     context.stroke();
     context.setLineDash([]);
-    arrowhead(context, x, y, Math.atan2(y - by[1], x - by[0]), 4 * context.lineWidth + 1);
+    if (cut === undefined || share < 1) return arrowhead(context, x, y, Math.atan2(y - by[1], x - by[0]), 4 * context.lineWidth + 1);
+    context.fillStyle = this.view.looks.inks.danger;
+    context.beginPath();
+    outline(context, "cross", x, y, 3);
+    context.fill();
   }
 
   // Inward on a circle, as in stills, or neighbors would hide it.
@@ -304,7 +311,8 @@ class Player {
   paintNumber(context, layer, hop, text) {
     const ends = layer.ends(hop.source, hop.target), { inks } = this.view.looks;
     if (!ends || hop.moving || hop.role === "back") return;
-    const spot = layer.room.find(NUMBER_SHARES.map((share) => this.along(layer, ends, share)), [17, 17]);
+    const reach = lostAt(this.view, hop) ?? 1;
+    const spot = layer.room.find(NUMBER_SHARES.map((share) => this.along(layer, ends, share * reach)), [17, 17]);
     if (!spot) return;
     const [x, y] = spot;
     Object.assign(context, { fillStyle: inks.paper, strokeStyle: this.color(hop), lineWidth: 1.5 });
@@ -319,10 +327,11 @@ class Player {
   legend() {
     const { looks } = this.view;
     const key = this.hops.length && this.key && !this.view.drawing.axis && this.view.stage.at(THE_KEY) ? [["cross", looks.colors.key, this.key]] : [];
-    if (this.route) return [...this.route.legend, ...key];
+    const cut = this.arrows.some((hop) => lostAt(this.view, hop)) ? [["cross small", looks.inks.danger, "stopped by the partition"]] : [];
+    if (this.route) return [...this.route.legend, ...cut, ...key];
     const styled = new Map(this.path.map((hop) => [styleOf(hop).legend, hop]));
     styled.delete(undefined);
-    const others = [...[...styled].map(([[mark, text], hop]) => [mark, this.color(hop), text]), ...key];
+    const others = [...[...styled].map(([[mark, text], hop]) => [mark, this.color(hop), text]), ...cut, ...key];
     return this.hops.length ? [["line", looks.colors.roles.useful, "route"], ...others] : others;
   }
 

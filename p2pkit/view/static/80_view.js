@@ -5,7 +5,9 @@ import { CodeView } from "./modules/code.js";
 import { GuestView } from "./modules/guest.js";
 import { Guide } from "./modules/guide.js";
 import { shareKeys } from "./modules/keys.js";
+import { findHubs, isSparse } from "./modules/links.js";
 import { Pace } from "./modules/pace.js";
+import { isCut, islandPlaces, shoresOf } from "./modules/partition.js";
 import { Presentation } from "./modules/presentation.js";
 import { Theme } from "./modules/theme.js";
 
@@ -29,6 +31,8 @@ class View {
     this.chromeAt = this.restyledAt = this.askedAt = 0;
     this.selection = {}; // {node}, {link: [a, b]} or {message}
     this.pointed = [];
+    this.sides = new Map();
+    this.hubs = new Set();
     this.root = make(port.isPage ? "main" : "section", { className: "p2pkit", "aria-label": "Live view" });
     this.stopSharingKeys = shareKeys(this.root, () => this.presentation.isOn);
     this.joined = new Map(); // name -> when; the latest nodes to join
@@ -64,7 +68,10 @@ class View {
     this.message = null;
     this.joined.clear();
     this.film = new Film(message.film, message.limit);
+    this.layout = { ...message.places }; // `places` differ from it while there are islands
     this.places = message.places;
+    this.shores = null;
+    this.maySplit = message.may_split;
     this.colors = message.colors;
     this.frozen = this.stepped = null;
     Object.assign(this.settings, message.settings);
@@ -76,10 +83,8 @@ class View {
 
   onFrames(message) {
     if (!this.film) return;
-    Object.assign(this.places, message.places);
     Object.assign(this.colors, message.colors);
-    this.stage?.setPlaces(message.places);
-    if (Object.keys(message.places).length) this.fit();
+    if (Object.keys(message.places).length || message.may_split !== this.maySplit) this.onPlaces(message);
     if (message.after > this.film.latest.number) return this.askAll();
     const now = performance.now();
     this.stats.heard(message, performance.timeOrigin + now);
@@ -125,13 +130,20 @@ class View {
     if (this.stage) this.player.play(message);
   }
 
-  onPlaces({ places, is_free }) {
+  onPlaces({ places, is_free, may_split }) {
     if (!this.film) return;
     this.isFree = is_free ?? this.isFree;
+    this.maySplit = may_split;
+    Object.assign(this.layout, places);
+    this.changed.all ||= this.sides.size > 0; // the islands follow the layout
+    if (!this.shores) this.moveNodes(places);
+    this.wake();
+  }
+
+  moveNodes(places) {
     Object.assign(this.places, places);
     this.stage?.setPlaces(places);
     this.fit();
-    this.wake();
   }
 
   onAbout({ changes }) {
@@ -334,7 +346,7 @@ class View {
     this.followStep();
     this.restyle(now);
     this.drawing.update();
-    if (this.changed.all || (this.changed.pairs.size && this.looks.rank(this.scene))) this.drawAll();
+    if (this.changed.all || (this.changed.pairs.size && (this.looks.rank(this.scene) || this.updateHubs()))) this.drawAll();
     else if (this.changed.nodes.size || this.changed.pairs.size) this.drawChanged();
     this.changed = { nodes: new Set(), pairs: new Set(), all: false };
     this.stage.ease();
@@ -358,12 +370,35 @@ class View {
     for (const name of this.scene.nodes.keys()) this.changed.nodes.add(name);
   }
 
+  // Moves the sides of a partition apart, or back to their places in the layout.
+  placeIslands() {
+    const { scene, layout } = this, hadIslands = Boolean(this.shores);
+    const sides = this.sides = scene.sides();
+    const mayMove = sides.size && this.maySplit && !this.guide && !(this.isFree && [...scene.looks.values()].some((look) => look.position));
+    const islands = mayMove && islandPlaces(new Map([...scene.nodes.keys()].filter((name) => layout[name]).map((name) => [name, layout[name]])), sides);
+    this.shores = islands ? shoresOf(islands, sides) : null;
+    if (!islands && !hadIslands) return;
+    const wanted = Object.entries(islands ? { ...Object.fromEntries(islands), [THE_KEY]: null } : layout);
+    const moved = wanted.filter(([name, place]) => String(place) !== String(this.places[name]));
+    if (moved.length) this.moveNodes(Object.fromEntries(moved));
+  }
+
+  // Returns whether they have changed.
+  updateHubs() {
+    const { pairs, nodes } = this.scene, before = this.hubs;
+    const hasHubs = isSparse(pairs.size, nodes.size) && !this.drawing.isLarge && !this.drawing.axis && !this.settings.size_by;
+    this.hubs = findHubs(hasHubs ? [...pairs.keys()].map((key) => key.split(APART)) : []);
+    return before.size !== this.hubs.size || [...before].some((name) => !this.hubs.has(name));
+  }
+
   drawAll() {
+    this.placeIslands();
     this.drawing.update();
+    this.updateHubs();
+    this.hasCutLinks = false;
     for (const node of this.scene.nodes.values()) this.looks.shape(node); // all roles, before any is drawn
     this.looks.measure(this.scene, this.settings);
     this.looks.rank(this.scene);
-    this.sides = this.scene.sides();
     this.share = MAX_PAIRS / Math.max(this.scene.pairs.size, 1);
     const nodes = new Map(), edges = new Map();
     for (const name of this.scene.nodes.keys()) nodes.set(name, this.nodeItem(name));
@@ -394,10 +429,12 @@ class View {
     const isFaint = kind === undefined && this.hasFaintEdge(key);
     if (!isFaint && (kind === undefined || !isSampled(key, this.share))) return null;
     if (!this.isShown(nodes.get(from)) || !this.isShown(nodes.get(to))) return null;
-    const isCut = sides.has(from) && sides.has(to) && sides.get(from) !== sides.get(to);
-    const isPoisoned = !isCut && !isFaint && (this.scene.isAttacker(from) || this.scene.isAttacker(to)) &&
+    const isSevered = isCut(sides, from, to);
+    if (isSevered && this.shores) return null; // the gap says it
+    this.hasCutLinks ||= isSevered;
+    const isPoisoned = !isSevered && !isFaint && (this.scene.isAttacker(from) || this.scene.isAttacker(to)) &&
       [...this.scene.pairs.get(key)].some((one) => this.scene.isPoisoned(this.scene.edges.get(one)));
-    return { id: key, from, to, smooth: this.drawing.edgeCurve(from, to), ...(isPoisoned ? this.looks.poisonedEdge() : isFaint ? this.looks.faintEdge(this.scene, isCut) : this.looks.edge(this.scene, kind, isCut)) };
+    return { id: key, from, to, smooth: this.drawing.edgeCurve(from, to), ...(isPoisoned ? this.looks.poisonedEdge() : isFaint ? this.looks.faintEdge(this.scene, isSevered) : this.looks.edge(this.scene, kind, isSevered)) };
   }
 
   // Whether a pair of only dense kinds is in the background. In a row, those would be a gray band.

@@ -5,6 +5,7 @@ import { Drawing } from "./modules/drawing.js";
 import { Figure } from "./modules/figure.js";
 import { Header } from "./modules/header.js";
 import { distinctRows } from "./modules/legend.js";
+import { isCut, paintSides } from "./modules/partition.js";
 import { leaveWheelToPage } from "./modules/wheel.js";
 
 const LASTING_CLASSES = ["p2pkit", "p2p-presenting", "p2p-with-side"]; // the others belong to one scene
@@ -180,14 +181,18 @@ Object.assign(View.prototype, {
     const { scene, looks } = this;
     const own = [...looks.legend(scene, this.settings), ...this.pieces.legend(), ...this.blocks.legend()];
     // A protocol that has its own word for the caller needs no second one.
-    const isExplained = ([mark, color, text]) => text === "caller" && scene.legend.is_of_operation && own.some((row) => row[0] === mark && row[1] === color);
-    const rows = distinctRows([...own, ...this.player.legend().filter((row) => !isExplained(row))]);
-    if (this.joined.size && this.isLive) rows.push(["ring", looks.colors.roles.result, "has just joined"]);
+    const ofRoute = this.player.legend();
+    const [, callerColor] = ofRoute.find(([, , text]) => text === "caller") ?? [];
+    const isOnlyCaller = [...this.drawing.fills.values()].filter((fill) => fill === callerColor).length === 1;
+    const ownCaller = scene.legend.is_of_operation && isOnlyCaller && own.find(([mark, color]) => mark === "dot" && color === callerColor);
+    if (ownCaller) ownCaller[0] = "ringed";
+    const rows = distinctRows([...own, ...ofRoute.filter(([, , text]) => !(ownCaller && text === "caller"))]);
+    if (this.joined.size && this.isLive) rows.push(["ring dashed", looks.colors.roles.result, "has just joined"]);
     if (hasChanged(this.legend, rows)) this.legend.replaceChildren(...rows.map(([mark, color, text]) => legendRow({ mark, color, text })));
     if (scene.legend.notes?.length) this.legend.parentElement.classList.add("p2p-with-notes"); // a third line, for good
     const sizes = [];
     for (const side of scene.sides().values()) sizes[side] = (sizes[side] ?? 0) + 1;
-    const sides = sizes.map((size, side) => ({ mark: "dot", color: looks.sideColor(side), text: `${size} ${size === 1 ? "node" : "nodes"}` }));
+    const sides = sizes.map((size, side) => ({ mark: "side", color: looks.sideColor(side), text: `${size} ${size === 1 ? "node" : "nodes"}` }));
     if (hasChanged(this.faults, sides)) this.faults.replaceChildren(...(sides.length ? [make("strong", { textContent: "Partition" }), ...sides.map(legendRow)] : []));
     const caption = this.captionText();
     if (this.caption.textContent === caption) return;
@@ -200,7 +205,8 @@ Object.assign(View.prototype, {
     const { scene, scene: { pairs } } = this, count = (value) => value.toLocaleString("en");
     const dead = scene.names("dead").length;
     const shown = this.stage.shown.edges.size, some = shown ? `${count(shown)} of them are drawn` : "point at a node to draw its own";
-    const drawn = shown === pairs.size ? "" : `; ${shown || scene.kinds().some((kind) => this.isKindShown(kind) && this.drawing.isLocal(kind)) ? some : "none is drawn"}`;
+    const cut = this.shores ? [...pairs.keys()].filter((key) => isCut(this.sides, ...key.split(APART))).length : 0;
+    const drawn = shown + cut === pairs.size ? (cut ? `, ${count(cut)} cut` : "") : `; ${shown || scene.kinds().some((kind) => this.isKindShown(kind) && this.drawing.isLocal(kind)) ? some : "none is drawn"}`;
     const lost = dead ? `, ${dead} dead${this.settings.show_dead ? "" : " (hidden)"}` : "";
     return `${count(scene.names().length)} nodes${lost}, ${count(pairs.size)} link${pairs.size === 1 ? "" : "s"}${drawn}${this.player.route?.note ? `; ${this.player.route.note}` : ""}`;
   },

@@ -32,8 +32,8 @@ def test_a_picture_shows_the_sides_of_a_partition_until_it_heals(where):
         cluster.heal()
         healed = view.still()
 
-    rings = {dot.name: dot.ring for dot in split.picture.dots}
-    assert {name for name in rings if rings[name] == rings["n00"]} == {
+    colors = {dot.name: dot.side_color for dot in split.picture.dots}
+    assert {name for name in colors if colors[name] == colors["n00"]} == {
         f"n0{index}" for index in range(4)
     }
     assert "partition: 8 nodes" in split.svg()

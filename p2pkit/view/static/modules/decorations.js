@@ -6,6 +6,7 @@ import { placePill } from "./room.js";
 import { arrowTip, circle, curve, font, inkOn, polygon } from "./shapes.js";
 
 const MAX_DECORATED = 250; // nodes up to which badges, cells and rings are legible
+const MAX_BADGES_ON_ROUTE = 50; // nodes up to which badges do not hide the hop numbers of a route
 const MAX_LABELED_KEYS = 12;
 const MAX_EQUAL_LABELS = 3; // more would bury the picture, and say nothing new
 const CELLS_PER_ROW = 8;
@@ -311,7 +312,7 @@ export function paintNodeParts(tools) {
       const side = x + reach + context.measureText(badge).width + 10 < 2 * layer.half.x ? 1 : -1;
       const spots = [-1, 1].map((down) => [x + side * 0.5 * reach, y + down * (0.9 * reach + 0.5 * px + 3)]);
       placePill({ ...tools, px: px - 1 }, badge, [...spots, [x + side * (reach + 2), y]], inks.edge, side);
-    } else {
+    } else if (!wouldHideRoute || drawing.living.length <= MAX_BADGES_ON_ROUTE) {
       context.fillStyle = inkOn(body.options.color.background);
       context.fillText(badge, x, y + 0.5);
     }

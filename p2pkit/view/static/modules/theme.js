@@ -2,7 +2,7 @@
 
 const { document, getComputedStyle, matchMedia, MutationObserver } = globalThis;
 
-const INKS = ["ink", "muted", "paper", "edge", "accent", "danger", "well", "side-a", "side-b", "side-c"];
+const INKS = ["ink", "muted", "paper", "edge", "accent", "danger", "well", "side-a", "side-b", "side-c", "side-d"];
 
 export class Theme {
   constructor(root, changed) {

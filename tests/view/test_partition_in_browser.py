@@ -1,0 +1,51 @@
+"""A partition in the live view, compared with the still of the same moment."""
+
+import pytest
+
+from p2pkit import Cluster, watch
+from p2pkit.core import topologies
+from p2pkit.textbook import Flooding, Kademlia, Rumor
+
+pytestmark = [pytest.mark.browser, pytest.mark.slow]
+
+STANDS_AT = """({ stage }, places) => Object.entries(places).every(
+    ([name, [x, y]]) =>
+        Math.hypot(stage.at(name).x - 400 * x, stage.at(name).y - 400 * y) < 1
+)"""
+
+
+def places_in_still(view):
+    return {dot.name: list(dot.place) for dot in view.still().picture.dots}
+
+
+@pytest.mark.parametrize(
+    ("protocol", "options"),
+    [
+        (Flooding, {"topology": topologies.barabasi_albert(24, 2, seed=3)}),
+        (Rumor, {}),
+        (Kademlia, {"converged": True}),
+    ],
+)
+def test_islands_are_those_of_the_still_at_every_moment(visitor, protocol, options):
+    with (
+        Cluster(protocol, 24, carrier="virtual", seed=7, **options) as cluster,
+        watch(cluster.wait_ready(), where="browser", show=False) as view,
+    ):
+        whole = places_in_still(view)
+        visitor.open(view.url)
+        with cluster.partition([range(1, 24, 2), range(2, 24, 2)]):
+            split_s = cluster.now() + 0.5
+            cluster.advance(1)
+            split = places_in_still(view)
+            assert split != whole
+            visitor.until(STANDS_AT, split)
+            visitor.wait_for(".p2p-caption", "cut")
+        cluster.advance(1)
+        visitor.until(STANDS_AT, whole)
+
+        view.at_s = split_s
+        visitor.until(STANDS_AT, places_in_still(view))
+        cluster.kill(3)
+        view.at_s = None
+        visitor.wait_for(".p2p-legend > :has(.p2p-mark-cross)", "dead")
+        assert visitor.errors == []
