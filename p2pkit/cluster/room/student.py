@@ -6,14 +6,11 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from functools import partial
 from itertools import count
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from p2pkit.cluster.room import frames
 from p2pkit.cluster.room.connection import Connection, LimitExceeded
 from p2pkit.cluster.room.values import Classes, load_value, size_in_memory
-
-if TYPE_CHECKING:
-    from p2pkit.cluster.room.seat import Seat
 
 MAX_STORED_BYTES = 16 << 20
 """Maximum memory for a student's events in the trace, and for the values of her calls
@@ -46,7 +43,7 @@ class Student:
     hello: frames.Hello  # with which her present session began
     connection: Connection
     usage: Usage = field(default_factory=Usage)
-    seat: Seat | None = None
+    seat: Any = None  # her latest `Seat`, if any
     life: int = 0  # see `frames.Start`
     is_resuming: bool = False  # her next seat continues the present life
     # Of calls and causes, which her node may still name after a gap
