@@ -66,7 +66,7 @@ def test_inspect_kill_and_restart_a_node_without_losing_focus(visitor, cluster, 
     visitor.wait_for(".p2p-panel h2", "n02, alive")
     row = visitor.tab.locator("details", has_text="k-buckets").locator("tbody tr").first
     row.hover()
-    contacts = row.locator("td").nth(1).inner_text().split(", ")
+    contacts = row.locator("td").nth(2).inner_text().split(", ")
     assert visitor.evaluate("view => view.pointed") == contacts
 
     visitor.click("Freeze")
