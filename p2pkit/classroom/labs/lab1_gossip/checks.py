@@ -920,7 +920,7 @@ def _check_large_difference(subject: Subject, case: Case) -> Finding:
         peer = _next_recipient(node, case, period_s, lambda x: isinstance(x, Digest))
         node._begin_case()
         sent = node.hear(peer or 0, Want(tuple(sorted(map(rumor_id, ours)))))
-        if sorted(_texts(sent)) != ours:
+        if peer and sorted(_texts(sent)) != ours:  # another finding counts digests
             problem = f"a Want for {len(ours)} got {len(_texts(sent))} rumors"
     finding = ask(
         "one exchange repairs all differences",

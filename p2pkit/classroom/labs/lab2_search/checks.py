@@ -308,7 +308,7 @@ def _check_several_askers(protocol: type[Any], case: Case, weight: float) -> Fin
 
     Each is compared with the same search in a network in which no other node searches.
     """
-    links = ((0, 1), (1, 2), (2, 3), (3, 4))
+    links = [(0, 1), (1, 2), (2, 3), (3, 4)]
     line = search(links, case.seed, _config(case), 0, [4], lasts_s=12.0)
     share, _ = line.acts
     searches = [
