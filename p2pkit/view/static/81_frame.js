@@ -115,6 +115,7 @@ Object.assign(View.prototype, {
     };
     this.sizes = new ResizeObserver(refresh);
     this.sizes.observe(holder);
+    this.sizes.observe(this.faults); // names in a presentation make room for it
     // vis-network skips a frame while it is hidden. JupyterLab hides it for less than a frame
     // after a change of theme, which the observer does not notice.
     network.on("initRedraw", () => {

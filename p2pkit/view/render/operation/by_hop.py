@@ -92,7 +92,7 @@ def _draw_idle(sheet: Sheet, names: Sequence[str], count: int) -> None:
     if count > MAX_IDLE_NODES or count != len(names):  # some have come or gone since
         return
     left = 2 * MARGIN + text_width(label, 12)
-    widths = [text_width(name, IDLE_FONT_PX) + 4 * IDLE_RADIUS for name in names]
+    widths = [text_width(name, IDLE_FONT_PX) + 5 * IDLE_RADIUS for name in names]
     if left + sum(widths) <= sheet.width:
         for name, x in zip(names, accumulate(widths, initial=left), strict=False):
             sheet.named_idle(Spot(name, None, x + IDLE_RADIUS, y, IDLE_RADIUS))

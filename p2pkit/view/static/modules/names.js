@@ -28,7 +28,8 @@ export function nameMargins(context, layer, names) {
   context.font = nameFont(false);
   const longest = Math.max(...names.map((name) => context.measureText(name).width));
   if (layer.view.drawing.axis?.isRow) return [0.7 * longest, LINE_PX];
-  const lines = isRing(layer, names) ? 2.3 : 1;
+  const hasLabelAbove = layer.view.faults.childElementCount > 0; // that of a partition
+  const lines = isRing(layer, names) || hasLabelAbove ? 2.3 : 1;
   return [longest + 2.5 * RING_GAP_PX, lines * LINE_PX + 1.5 * RING_GAP_PX];
 }
 
@@ -116,7 +117,8 @@ function placeNearNodes(layer, tags) {
   }
   rest.sort((a, b) => b.isBold - a.isBold || b.neighbors.length - a.neighbors.length);
   for (const tag of rest) {
-    const best = cheapestSpot(layer, tag, route);
+    const nearby = route.filter((point) => distance(tag.node, tag.size, point) < tag.size[0] + GAPS_PX.at(-1));
+    const best = cheapestSpot(layer, tag, nearby);
     if (!best) continue;
     const spaced = [tag.size[0] + 2 * WORD_GAP_PX, tag.size[1]];
     Object.assign(tag, { spot: layer.room.take(best.spot, spaced), anchor: best.anchor });
