@@ -12,7 +12,13 @@ from statistics import fmean
 
 from p2pkit.observe.frames import Note
 from p2pkit.protocols.wording import counted
-from p2pkit.view.model.layout import Position, Positions, angle_in_turns, on_circle
+from p2pkit.view.model.layout import (
+    MAX_LARGE_NODES,
+    Position,
+    Positions,
+    angle_in_turns,
+    on_circle,
+)
 from p2pkit.view.model.picture import EdgeGroup, Line, Picture, Swatch
 
 SIDE_COLORS = "#7d3cb0", "#22b8cf", "#8a6a3c", "#d6609a"
@@ -26,8 +32,10 @@ STOPPED_LABEL = "stopped by the partition"
 MAX_ISLANDS = 4
 """Maximum sides that move apart; more would be too narrow."""
 
+# In the units of a layout, which is 2 wide: all islands together, and each gap.
+ISLANDS_WIDTH = 1.6
 GAP_WIDTH = 0.4
-"""The width of all gaps together, in a layout that is 2 wide."""
+GAP_BETWEEN_LARGE_NODES = 0.7
 
 
 def has_free_positions(layout: str | None, *, is_default: bool) -> bool:
@@ -64,15 +72,16 @@ def island_positions(where: Positions, sides: Sequence[Sequence[str]]) -> Positi
     is_round = all(abs(hypot(*place) - 1) < 0.01 for place in where.values())
     weights = [sqrt(len(column)) for column in columns]
     positions = {}
-    left = -1.0
+    gap = GAP_BETWEEN_LARGE_NODES if len(where) <= MAX_LARGE_NODES else GAP_WIDTH
+    left = -(ISLANDS_WIDTH + gap * (len(columns) - 1)) / 2
     for column, weight in zip(columns, weights, strict=True):
-        half_width = (1 - GAP_WIDTH / 2) * weight / sum(weights)
+        half_width = ISLANDS_WIDTH / 2 * weight / sum(weights)
         half_height = weight / max(weights)
         shape = {name: where[name] for name in column}
         shape = _closed_circle(shape) if is_round else _spread(shape)
         for name, (x, y) in shape.items():
             positions[name] = left + half_width * (x + 1), half_height * y
-        left += 2 * half_width + GAP_WIDTH / (len(columns) - 1)
+        left += 2 * half_width + gap
     return positions
 
 

@@ -1,10 +1,14 @@
 // A partition: its sides become islands, with a gap between them; as in model/partition.py.
 // `sides` maps a node's name to the number of its side.
 
+import { MAX_LARGE_NODES } from "./large.js";
+
 const { Path2D } = globalThis;
 
 const MAX_ISLANDS = 4; // more would be too narrow
-const GAP_WIDTH = 0.4; // of all gaps together, in a layout that is 2 wide
+const ISLANDS_WIDTH = 1.6; // of all together, in a layout that is 2 wide
+const GAP_WIDTH = 0.4;
+const GAP_BETWEEN_LARGE_NODES = 0.7;
 const GROUND_MARGIN = 16; // around the nodes of a side, in units of vis-network
 const HALO_RADII = 2.3;
 
@@ -35,14 +39,15 @@ export function islandPlaces(places, sides) {
   const isRound = [...places.values()].every((place) => Math.abs(Math.hypot(...place) - 1) < 0.01);
   const weights = columns.map((names) => Math.sqrt(names.length));
   const islands = new Map();
-  let left = -1;
+  const gap = places.size <= MAX_LARGE_NODES ? GAP_BETWEEN_LARGE_NODES : GAP_WIDTH;
+  let left = -(ISLANDS_WIDTH + gap * (columns.length - 1)) / 2;
   columns.forEach((names, index) => {
-    const halfWidth = (1 - GAP_WIDTH / 2) * weights[index] / sum(weights);
+    const halfWidth = ISLANDS_WIDTH / 2 * weights[index] / sum(weights);
     const halfHeight = weights[index] / Math.max(...weights);
     for (const [name, x, y] of (isRound ? closedCircle : spread)(names, places)) {
       islands.set(name, [left + halfWidth * (x + 1), halfHeight * y]);
     }
-    left += 2 * halfWidth + GAP_WIDTH / (columns.length - 1);
+    left += 2 * halfWidth + gap;
   });
   return islands;
 }
