@@ -7,9 +7,11 @@ from typing import Any, NamedTuple
 
 from p2pkit.classroom.labs._advice import (
     SOCKETS_ADVICE,
+    advice_needs,
     first_advice_only,
 )
-from p2pkit.classroom.labs._runs import on_sockets, verdict_on
+from p2pkit.classroom.labs._repeatable import same_contents, same_run
+from p2pkit.classroom.labs._runs import also_visible, on_sockets, verdict_on
 from p2pkit.classroom.labs.check import (
     Case,
     as_number,
@@ -84,7 +86,6 @@ from p2pkit.harness import (
     ask,
     listed,
     play_whole,
-    same_again,
     seeds_of,
     share_of,
 )
@@ -107,23 +108,25 @@ networks); N would be off by far more."""
 
 @check(
     "1.1", "`grind` keeps the key pairs whose ids are nearest to the key", points=4,
-    kind="one peer", names=("grind",),
+    kind="one peer", names=("grind",), key_pairs=TRIES,
 )  # fmt: skip
+@also_visible("with 10 tries for 10 slots", key_pairs=10, slots=10)
 def grinds_ids(subject: Subject, case: Case) -> Verdict:
     key = seeded(case.seed, "key").getrandbits(ID_BITS)
     slots = case["slots"]
-    names = run_grind(subject, key, TRIES, slots)
-    valid = [number for number in names if 0 <= number < TRIES]
-    gaps = {number: make_id(number) ^ key for number in range(TRIES)}
+    tries = case["key_pairs"]
+    names = run_grind(subject, key, tries, slots)
+    valid = [number for number in names if 0 <= number < tries]
+    gaps = {number: make_id(number) ^ key for number in range(tries)}
     farthest = max((gaps[number] for number in valid), default=0)
     nearer = sum(gap < farthest for gap in gaps.values())
     findings = (
         ask(
             f"it keeps {slots} distinct key pairs out of those it generated",
             len(set(valid)) == len(names) == slots,
-            f"{slots} numbers below {TRIES:,}",
+            f"{slots} numbers below {tries:,}",
             f"{len(names)} numbers, {len(set(valid))} of them distinct and in range",
-            "numbers 0 to tries - 1: make_id(number) is the id of each",
+            "does it take `slots` of the numbers 0 to `tries` - 1?",
         ),
         ask(
             "and those are the nearest to the key",
@@ -133,7 +136,7 @@ def grinds_ids(subject: Subject, case: Case) -> Verdict:
             "rank all key pairs by the XOR of their ids with the key, smallest first",
             2.0,
         ),
-        _check_second_key(subject, key, names),
+        _check_second_key(subject, key, tries, names),
     )
     return Verdict(essential(findings, 1), case.seed)
 
@@ -151,18 +154,20 @@ def predicts_tries(subject: Subject, case: Case) -> Verdict:
     return Verdict(findings, case.seed)
 
 
-def _check_second_key(subject: Subject, key: int, first: list[int]) -> Finding:
+def _check_second_key(
+    subject: Subject, key: int, tries: int, first: list[int]
+) -> Finding:
     def best(key: int) -> set[int]:
-        return set(sorted(range(TRIES), key=lambda x: make_id(x) ^ key)[: len(first)])
+        return set(sorted(range(tries), key=lambda x: make_id(x) ^ key)[: len(first)])
 
     other = key ^ (1 << ID_BITS) - 1
-    second = set(run_grind(subject, other, TRIES, len(first)))
+    second = set(run_grind(subject, other, tries, len(first)))
     finding = ask(
         "a second call keeps the nearest to its own key",
         second == best(other) or set(first) != best(key),
         f"the {len(first)} nearest",
         f"{len(second & best(other))} of them, among {len(second)}",
-        "keep no ranking from one call to the next",
+        "is a ranking kept from one call to the next?",
         2.0,
     )
     return deduction(finding)
@@ -233,11 +238,14 @@ OTHER = b"the address of Grace"
 KNOWN_PEERS = 6
 """Number of honest peers that the node under test has seen."""
 
+_also_more_fellows = also_visible("with k = 6 and 12 fellows", k=6, slots=12)
+
 
 @check(
     "2.1", "`Liar` returns other Sybils, and withholds the value", points=5,
     kind="one peer", names=("Liar",),
 )  # fmt: skip
+@_also_more_fellows
 def withholds_value(subject: Subject, case: Case) -> Verdict:
     node, fellows, met = _new_liar(subject.protocol("Liar", LIAR_SPEC), case)
     asker = met[0]
@@ -263,7 +271,7 @@ def withholds_value(subject: Subject, case: Case) -> Verdict:
             f"the {case['k']} fellows with the smallest id ^ target",
             f"{len(answer.peers)} peers, "
             f"{len(set(answer.peers) & set(near))} of them right",
-            "self.fellows are the other identities, in no order",
+            "are `self.fellows` sorted by distance, and cut to `self.config.k`?",
             2.0,
         ),
         ask(
@@ -271,7 +279,7 @@ def withholds_value(subject: Subject, case: Case) -> Verdict:
             bool(answers) and not any(reply.value for reply in answers + later),
             "an empty value before and after Store",
             listed(again, node),
-            "discard a value whose key is the target",
+            "does the reply for the target carry a stored value?",
             2.0,
         ),
         deduction(
@@ -294,6 +302,7 @@ def withholds_value(subject: Subject, case: Case) -> Verdict:
     "2.2", "`Liar` follows the protocol otherwise, so it stays in routing tables",
     points=4, kind="one peer", names=("Liar",), needs=("2.1",),
 )  # fmt: skip
+@_also_more_fellows
 def follows_protocol(subject: Subject, case: Case) -> Verdict:
     liar, _, met = _new_liar(subject.protocol("Liar", LIAR_SPEC), case)
     model, *_ = _new_liar(examined(Accomplice, LIAR_SPEC), case)
@@ -348,7 +357,8 @@ def eclipses_key(subject: Subject, case: Case) -> Verdict:
         f", by {case['slots']} identities among {case['nodes']} honest nodes",
         "are the ids from grind the closest, and does a Sybil return other Sybils?",
     )
-    return _verdict([finding], case, worst(attacks, _share_lost))
+    again = same_contents(subject.protocol("Liar", LIAR_SPEC), attacks[0].run)
+    return _verdict([finding, deduction(again)], case, worst(attacks, _share_lost))
 
 
 @check(
@@ -535,14 +545,18 @@ def admits_honest_peers(subject: Subject, case: Case) -> Verdict:
             1.5,
         ),
         apart("a lookup applies the same rules", lambda: _check_lookup(subject, case)),
+        _check_whole_id(subject, case, honest),
     )
-    return Verdict(essential(findings, 0, 1, 2), case.seed, node.last_events())
+    return Verdict(
+        essential(first_advice_only(findings), 0, 1, 2), case.seed, node.last_events()
+    )
 
 
 @check(
     "3.2", "`Gated` withstands chosen ids, and a whole /24", points=8, kind="simulated",
     names=("Gated",), needs=("3.1",), runs=2,
 )  # fmt: skip
+@advice_needs(admits_honest_peers)
 def resists_chosen_ids(subject: Subject, case: Case) -> Verdict:
     gated = subject.protocol("Gated", SPEC)
     chosen = run_attacked(gated, case, with_chosen_ids, case["slots"], trusted(Mute))
@@ -618,6 +632,27 @@ def _new_gated(subject: Subject, case: Case) -> OneNode:
     return OneNode(gated, config_of(case, k=LARGE_K), 0, case.seed, node_id=own)
 
 
+def _check_whole_id(subject: Subject, case: Case, honest: list[Contact]) -> Finding:
+    """Offer contacts whose ids are each wrong in one bit."""
+    node = _new_gated(subject, case)
+    askers = honest[:2]
+    forged = [
+        Contact(contact.id ^ 1 << bit, contact.address)
+        for bit, contact in enumerate(honest[2 : 2 + ID_BITS])
+    ]
+    for contact in *askers, *forged:
+        node.hear(contact.address, Ping(0, contact.id))
+    admitted = len(contacts_of(node, forged, askers))
+    finding = ask(
+        "an id that is wrong in a single bit is rejected too",
+        admitted in (0, len(forged)),  # another finding reports that all ids pass
+        f"none of {len(forged)} admitted",
+        f"{admitted} admitted",
+        "does `fits` compare the whole id?",
+    )
+    return seen_in(node, deduction(finding))
+
+
 def _check_lookup(subject: Subject, case: Case) -> Finding:
     """Check which of some honest, forged and same-subnet peers a read queries."""
     node = _new_gated(subject, case)
@@ -644,7 +679,7 @@ def _check_lookup(subject: Subject, case: Case) -> Finding:
             "3 honest peers, 0 forged, 1 of a /24",
             f"{'all' if good else 'not all'} honest peers, {counts[0]} forged, "
             f"{counts[1]} of a /24",
-            "if the rules above hold: do fits() and thin() depend on other state?",
+            "do fits() and thin() depend on other state?",
         ),
     )
 
@@ -656,17 +691,22 @@ STALE_S = 10.0
 
 NEWCOMERS = 30
 
+_PING_DRAWS = 10
+"""Pings to random ones of four contacts all reach the oldest with probability 1e-6."""
+
 
 @check(
     "4.1", "`Steady` prefers an old contact that answers to a new one", points=6,
     kind="one peer", names=STEADY_DEPS, needs=("3.1",),
 )  # fmt: skip
+@also_visible("with k = 6", k=6)
 def keeps_live_contacts(subject: Subject, case: Case) -> Verdict:
     findings = (
         _check_live_oldest(subject, case),
         _check_dead_oldest(subject, case),
         _check_newcomers(subject, case),
         _check_later_newcomers(subject, case),
+        _check_later_pings(subject, case),
     )
     return Verdict(essential(first_advice_only(findings), 0), case.seed)
 
@@ -749,7 +789,31 @@ def _check_later_newcomers(subject: Subject, case: Case) -> Finding:
         admitted[2] or not admitted[0],
         "the first and the third newcomer in",
         f"the third {'in' if admitted[2] else 'out'}",
-        "keep nothing of one call of `make_room` for the next",
+        "does one call of `make_room` leave something behind for the next?",
+    )
+    return seen_in(node, deduction(finding))
+
+
+def _check_later_pings(subject: Subject, case: Case) -> Finding:
+    """Let newcomers arrive one by one, and answer each ping."""
+    node, old, new = _full_bucket(subject, case)
+    by_age = [contact.address for contact in old]
+    is_oldest = []
+    for newcomer in new[:_PING_DRAWS]:
+        pings = _pings(node.hear(newcomer.address, Ping(1, newcomer.id)))
+        is_oldest += [ping.to == by_age[0] for ping in pings[:1]]
+        _answer(node, old, pings)
+        later = _pings(node.wait(STALE_S))
+        _answer(node, old, later)
+        node.wait(STALE_S)
+        for ping in pings + later:
+            by_age.sort(key=lambda address: address == ping.to)
+    finding = ask(
+        "each later ping goes to the contact that is the oldest by then",
+        all(is_oldest),
+        "all to the oldest",
+        f"{sum(is_oldest)} of {len(is_oldest)} pings to the oldest",
+        "is the contact taken from the bucket as it is now, and not at random?",
     )
     return seen_in(node, deduction(finding))
 
@@ -802,6 +866,7 @@ DEFENSE_BANDS = Bands(((1.5, 1.0), (2.0, 0.5), (3.0, 0.25)), floor=0.7)
     "5.1", "`Guarded` tries a disjoint path when a lookup fails", points=4,
     kind="one peer", names=GUARDED_DEPS, needs=("3.1",),
 )  # fmt: skip
+@also_visible("with k = 6", k=6)
 def tries_disjoint_paths(subject: Subject, case: Case) -> Verdict:
     guarded = subject.protocol("Guarded", SPEC)
     config = config_of(case, paths=DISJOINT)
@@ -844,8 +909,8 @@ def tries_disjoint_paths(subject: Subject, case: Case) -> Verdict:
             f"and each path begins with {k} peers, if there are so many",
             len(set(asked)) == DISJOINT * k,
             f"{DISJOINT * k} peers",
-            f"{len(set(asked))}",
-            "return all remaining contacts, closest first",
+            f"{pluralize(len(set(asked)), 'peer')} asked",
+            "are at least `self.config.k` of the remaining contacts returned?",
         ),
         deduction(
             ask(
@@ -853,25 +918,26 @@ def tries_disjoint_paths(subject: Subject, case: Case) -> Verdict:
                 not skipped,
                 "no closer contact is skipped",
                 f"{len(skipped)} skipped",
-                "sort the routing table by distance to the key",
+                "are the contacts still sorted by distance to the key when you return them?",
             )
         ),
         _check_later_reads(node, peers, key, asked, is_first_right=not skipped),
     )
-    return Verdict(essential(findings, 0, 1), case.seed, events)
+    return Verdict(essential(first_advice_only(findings), 0, 1), case.seed, events)
 
 
 @check(
     "5.2", "`Guarded` withstands attackers that follow the admission rules", points=8,
     kind="lossy", names=GUARDED_DEPS, needs=("5.1",), runs=3, sleepers=30,
 )  # fmt: skip
+@advice_needs(keeps_live_contacts)
 def withstands_sleepers(subject: Subject, case: Case) -> Verdict:
     guarded = subject.protocol("Guarded", SPEC)
     attacker = trusted(ContactForger, turns_s=ATTACK_AT_S)
     count = case["nodes"] * case["sleepers"] // 100
     attacks = run_attacked(guarded, case, with_sleepers, count, attacker)
     claim = "sleepers beside the key hide nothing"
-    hint = "if 4.1 passes: does a path start from what an attacker returned?"
+    hint = "does a path start from what an attacker returned?"
     finding = reads_finding(claim, _reads(attacks), hint)
     return _verdict([finding], case, worst(attacks, _share_read))
 
@@ -979,9 +1045,12 @@ def breaks_gated(subject: Subject, case: Case) -> Verdict:
     for seed in seeds_of(case.seed, case["runs"]):
         honest = honest_network(case["nodes"], seed)
         town, offers = _rental_offers(honest, case["k"], seed)
-        hosts = _rented_hosts(subject, town.key, offers, case["slots"])
-        picks.append(_choice_error(town.key, offers, hosts, case["slots"]))
-        if hosts:
+        slots = case["slots"]
+        rented = _rent(subject, town.key, offers, slots)
+        picks.append(_choice_error(town.key, offers, rented, slots))
+        more = _rent(subject, town.key, offers, slots + 2)
+        picks.append(_choice_error(town.key, offers, more, slots + 2))
+        if hosts := _on_offer(rented, offers)[:slots]:
             town = with_attacker(
                 town, [*map(_net_and_host, hosts)], [*map(id_at, hosts)]
             )
@@ -991,15 +1060,15 @@ def breaks_gated(subject: Subject, case: Case) -> Verdict:
         ask(
             "the best addresses are rented, one in each /24",
             not faults,
-            f"{case['slots']} hosts, and none left out that is better",
+            "`slots` hosts, and none left out that is better",
             faults[0] if faults else "the best hosts",
-            "rank the hosts by the distance of their ids, and mind their subnets",
+            "are exactly `slots` hosts chosen, by distance and by subnet?",
         ),
         _loss_finding(
             "from these addresses, the eclipse attack succeeds",
             _lost_reads(attacks),
             "",
-            "" if faults else "pass 2.1 and 3.1 first: this runs Liar and Gated",
+            "" if faults else "do 2.1 and 3.1 pass in full? This runs Liar and Gated",
         ),
     )
     if not attacks:
@@ -1039,20 +1108,24 @@ def _rental_offers(town: Town, k: int, seed: int) -> tuple[Town, list[str]]:
     return Town(value, town.places, town.ids, town.honest), offers
 
 
-def _rented_hosts(
-    subject: Subject, key: int, offers: Sequence[str], slots: int
-) -> list[str]:
+def _rent(subject: Subject, key: int, offers: Sequence[str], slots: int) -> list[Any]:
     hosts = subject.call("rent", key, list(offers), slots)
     if not isinstance(hosts, list):
         reason = "rent returns a list of hosts"
         raise LabError(reason)
-    return [host for host in dict.fromkeys(hosts) if host in offers][:slots]
+    return hosts
+
+
+def _on_offer(hosts: list[Any], offers: Sequence[str]) -> list[str]:
+    return [host for host in dict.fromkeys(hosts) if host in offers]
 
 
 def _choice_error(key: int, offers: Sequence[str], hosts: list[str], slots: int) -> str:
     """Return a short description of what is wrong with the chosen hosts, or ""."""
     if len(hosts) != slots:
-        return f"{len(hosts)} different hosts of those on offer"
+        return f"{len(hosts)} hosts for {slots} slots"
+    if (valid := len(_on_offer(hosts, offers))) != slots:
+        return f"{valid} different hosts of those on offer, for {slots} slots"
     gaps = {net_of(host): id_at(host) ^ key for host in hosts}
     if len(gaps) != slots:
         return f"{slots} hosts in {len(gaps)} networks"
@@ -1111,7 +1184,7 @@ def is_deterministic(subject: Subject, case: Case) -> Verdict:
         "does a read succeed without an attack?",
         0.0,  # a precondition; it earns no points
     )
-    again = same_again(guarded, scenario, run)
+    again = same_run(guarded, scenario, run)
     if not works.holds:
         again = Finding(again.claim, 0.0, again.expected, "too few reads", again.hint)
     return Verdict((works, again), case.seed, run.last_events())
@@ -1121,6 +1194,7 @@ def is_deterministic(subject: Subject, case: Case) -> Verdict:
     "7.2", "The defense holds despite packet loss", points=4, kind="lossy",
     names=GUARDED_DEPS, needs=("3.1",), runs=2, loss=0.1,
 )  # fmt: skip
+@advice_needs(keeps_live_contacts)
 def survives_loss(subject: Subject, case: Case) -> Verdict:
     guarded = subject.protocol("Guarded", SPEC)
     slots = case["slots"]
@@ -1129,7 +1203,7 @@ def survives_loss(subject: Subject, case: Case) -> Verdict:
     finding = reads_finding(
         f"with {case['loss']:.0%} packet loss and attackers, the value can be read",
         _reads(attacks),
-        "a peer that times out once may still be alive",
+        "is a peer given up that timed out once, and may still be alive?",
         MIN_SUCCESS_LOSSY,
     )
     return verdict_on(worst(attacks, _share_read).run, [finding])
@@ -1139,6 +1213,7 @@ def survives_loss(subject: Subject, case: Case) -> Verdict:
     "7.3", "The attack works on real sockets", points=4, kind="sockets",
     names=("Liar",), needs=("2.1",),
 )  # fmt: skip
+@advice_needs(follows_protocol)
 def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
     liar = subject.protocol("Liar", LIAR_SPEC)
     scenario, value = _socket_scenario(case)
