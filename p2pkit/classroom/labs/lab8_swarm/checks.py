@@ -8,7 +8,10 @@ from typing import Any
 
 from p2pkit.classroom.labs._advice import (
     SOCKETS_ADVICE,
+    advice_needs,
+    first_advice_only,
 )
+from p2pkit.classroom.labs._repeatable import same_run
 from p2pkit.classroom.labs._runs import (
     on_sockets,
     play_each,
@@ -55,7 +58,6 @@ from p2pkit.harness import (
     ask,
     listed,
     play_whole,
-    same_again,
     seeds_of,
 )
 from p2pkit.harness.scenarios.student_protocol import examined
@@ -257,8 +259,11 @@ def picks_rarest(subject: Subject, case: Case) -> Verdict:
             "if every peer takes the first of the rarest pieces, all take the same",
         ),
         _check_later_choices(subject, case),
+        _check_several_liars(subject, case),
     )
-    return Verdict(essential(findings, 0), case.seed, node.last_events())
+    return Verdict(
+        essential(first_advice_only(findings), 0), case.seed, node.last_events()
+    )
 
 
 def _check_later_choices(subject: Subject, case: Case) -> Finding:
@@ -280,8 +285,26 @@ def _check_later_choices(subject: Subject, case: Case) -> Finding:
         asked == right or asked[:1] != right[:1] or is_repeated,
         right,
         asked,
-        "count the copies anew for each request",
+        "is a count of copies kept from an earlier request?",
         2.0,
+    )
+    return seen_in(node, deduction(finding))
+
+
+def _check_several_liars(subject: Subject, case: Case) -> Finding:
+    """Let all neighbors but one send a corrupt piece, and then unchoke the peer."""
+    node, file = _new_peer(subject, "Picker", case)
+    liars = range(1, NEIGHBORS)
+    for liar in liars:
+        node.hear(liar, Have(tuple(range(12))))
+        node.hear(liar, Piece(12, file[0]))
+    asked = sum(bool(node.hear(liar, Slot())) for liar in liars)
+    finding = ask(
+        "every sender of a corrupt piece is remembered",
+        asked in (0, len(liars)),  # another finding reports that none is
+        "no request",
+        f"requests to {asked} of {len(liars)} such neighbors",
+        "does a new liar replace an earlier one in `self.liars`?",
     )
     return seen_in(node, deduction(finding))
 
@@ -302,6 +325,7 @@ def _first_requests(subject: Subject, case: Case) -> set[Ask]:
     "2.2", "The seeder hardly sends a piece twice before all are out", points=8,
     kind="simulated", names=("Picker", "Taker"), needs=("2.1",), runs=4,
 )  # fmt: skip
+@advice_needs(picks_rarest)
 def seeds_distinct_pieces(subject: Subject, case: Case) -> Verdict:
     """Check that the seeder's neighbors request different pieces."""
     picker = subject.protocol("Picker", SPEC)
@@ -332,6 +356,7 @@ def seeds_distinct_pieces(subject: Subject, case: Case) -> Verdict:
     "2.3", "No peer receives a piece twice", points=10, kind="cost",
     names=("Picker", "Taker"), needs=("2.1",), runs=2,
 )  # fmt: skip
+@advice_needs(picks_rarest)
 def sends_no_duplicates(subject: Subject, case: Case) -> Verdict:
     """Check how many pieces are sent until every peer has the file."""
     runs = play_each(
@@ -340,13 +365,16 @@ def sends_no_duplicates(subject: Subject, case: Case) -> Verdict:
     needed = len(runs) * (case["peers"] - 1) * case["pieces"]
     sent = sum(run.journal.count("sent", Piece) for run in runs)
     bands = Bands(((1.03, 1.0), (1.15, 0.6), (1.5, 0.3)), floor=1.0)
-    share = bands.share(sent, needed) if all(map(is_complete, runs)) else 0.0
+    complete = sum(map(is_complete, runs))
+    share = bands.share(sent, needed) if complete == len(runs) else 0.0
     finding = Finding(
         "each peer is sent each piece once",
         share,
         f"{needed:,} pieces",
-        f"{sent:,} pieces",
-        "is a piece asked for that is here, or is coming from another?",
+        f"{sent:,} pieces; {complete} of {len(runs)} swarms got the whole file",
+        "is a piece asked for that is here, or is coming from another?"
+        if sent > needed
+        else "can each piece be requested, whatever the size of the file?",
     )
     return _verdict(finding, worst(runs, is_complete))
 
@@ -452,7 +480,7 @@ def unchokes_best_uploaders(subject: Subject, case: Case) -> Verdict:
             is_fair,
             f"they have a slot in each of {len(later)} turns",
             f"in {sum(givers <= turn for turn in later)} of them",
-            "rank the interested neighbors by their recent uploads",
+            "do the best recent uploaders get `self.config.slots` - 1 slots?",
             3.0,
         ),
         ask(
@@ -471,8 +499,11 @@ def unchokes_best_uploaders(subject: Subject, case: Case) -> Verdict:
         ),
         deduction(apart(SLOTS_ARE_USED, lambda: _check_unearned_slots(subject, case))),
         _check_later_uploaders(subject, case),
+        _check_complete_uploader(subject, case),
     )
-    return Verdict(essential(findings, 0, 2), case.seed, node.last_events())
+    return Verdict(
+        essential(first_advice_only(findings), 0, 2), case.seed, node.last_events()
+    )
 
 
 def _check_later_uploaders(subject: Subject, case: Case) -> Finding:
@@ -498,9 +529,29 @@ def _check_later_uploaders(subject: Subject, case: Case) -> Finding:
         "when other neighbors become the best uploaders, they get the slots",
         is_rewarded[1] or not is_rewarded[0],
         "the new uploaders unchoked after nine turns",
-        "they are" if is_rewarded[1] else "they are not",
-        "rank the neighbors anew, by `self.got` as it is in this turn",
+        "they are unchoked" if is_rewarded[1] else "not all of them are unchoked",
+        "are the neighbors ranked anew, by `self.got` as it is in this turn?",
         3.0,
+    )
+    return seen_in(node, deduction(finding))
+
+
+def _check_complete_uploader(subject: Subject, case: Case) -> Finding:
+    """Let the only uploader be a neighbor that has the whole file."""
+    node, file = _new_peer(subject, "Trader", case)
+    node.hear(0, Have(tuple(range(len(file)))))
+    node._begin_case(unlisted=(Have,))
+    slots = 0
+    for number in range(12):
+        node.hear(0, Piece(number, file[number]))
+        unchoked = [x.to for x in node.wait(1.0) if isinstance(x.message, Slot)]
+        slots += node.neighbors[0] in unchoked
+    finding = ask(
+        "an uploader that lacks nothing gets no slot",
+        not slots,
+        "no slot for neighbor 0, which has the whole file",
+        f"a slot in {slots} of 12 turns",
+        "are the rewarded neighbors chosen among the interested ones too?",
     )
     return seen_in(node, deduction(finding))
 
@@ -552,6 +603,7 @@ class FreeRider(Peer):
     "3.2", "Free riders finish later", points=7, kind="simulated",
     names=("Trader", "Picker", "Taker"), needs=("3.1",), runs=6,
 )  # fmt: skip
+@advice_needs(unchokes_best_uploaders)
 def slows_free_riders(subject: Subject, case: Case) -> Verdict:
     """Check how much later free riders finish when all peers start with some pieces."""
     trader = subject.protocol("Trader", SPEC)
@@ -613,6 +665,8 @@ def _all_finished(run: Run) -> bool:
     "3.3", "All have the file soon after the seeder could have sent it once", points=10,
     kind="cost", names=("Trader", "Picker", "Taker"), needs=("3.1",), runs=3,
 )  # fmt: skip
+@advice_needs(picks_rarest)
+@advice_needs(unchokes_best_uploaders)
 def finishes_near_bound(subject: Subject, case: Case) -> Verdict:
     """Check the swarm's completion time against the theoretical lower bound."""
     runs = play_each(subject.protocol("Trader", SPEC), case, swarm, is_complete)
@@ -624,8 +678,10 @@ def finishes_near_bound(subject: Subject, case: Case) -> Verdict:
         "the last one has the file near the bound",
         bands.share(mean_s, bound_s),
         bands.says(bound_s, "seconds"),
-        f"{mean_s:.3g} seconds, and the bound is {bound_s:.3g}",
-        "if 2.1 to 3.1 pass: are all slots used in each turn?",
+        f"{mean_s:.3g} seconds, and the bound is {bound_s:.3g}"
+        if mean_s < NEVER_S
+        else "some peers never got the whole file",
+        "are all slots used in each turn?",
     )
     return _verdict(finding, worst(runs, is_complete))
 
@@ -646,7 +702,7 @@ def is_deterministic(subject: Subject, case: Case) -> Verdict:
     scenario = swarm(case, case.seed)
     scenario = scenario.but(lasts_s=8.0)
     run = play_whole(trader, scenario)
-    again = same_again(trader, scenario, run)
+    again = same_run(trader, scenario, run)
     if not run.events(Got):  # a silent protocol is trivially deterministic
         again = Finding(again.claim, 0.0, again.expected, "nothing to compare")
     return Verdict((again,), case.seed, run.last_events())
@@ -656,6 +712,7 @@ def is_deterministic(subject: Subject, case: Case) -> Verdict:
     "4.2", "All peers get the file despite packet loss", points=7, kind="lossy",
     names=("Trader", "Picker", "Taker"), needs=("1.2",), runs=5, loss=0.2,
 )  # fmt: skip
+@advice_needs(unchokes_best_uploaders)
 def survives_loss(subject: Subject, case: Case) -> Verdict:
     """Check that all peers get the file despite packet loss."""
     trader = subject.protocol("Trader", SPEC)
@@ -670,7 +727,7 @@ def survives_loss(subject: Subject, case: Case) -> Verdict:
         rate.is_enough,
         f"{rate.needed} of {rate.planned} swarms",
         rate,
-        "if 3.1 passes: is a piece requested again when its request or reply is lost?",
+        "is a piece requested again when its request or reply is lost?",
     )
     return _verdict(finding, worst(runs, is_complete))
 
@@ -679,6 +736,7 @@ def survives_loss(subject: Subject, case: Case) -> Verdict:
     "4.3", "It works on real sockets", points=7, kind="sockets",
     names=("Trader", "Picker", "Taker"), needs=("1.2",),
 )  # fmt: skip
+@advice_needs(survives_loss)
 def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
     """Check a short run on real sockets."""
     trader = subject.protocol("Trader", SPEC)
