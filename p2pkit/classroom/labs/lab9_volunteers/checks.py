@@ -9,8 +9,11 @@ from typing import Any
 
 from p2pkit.classroom.labs._advice import (
     SOCKETS_ADVICE,
+    advice_needs,
+    first_advice_only,
 )
-from p2pkit.classroom.labs._runs import on_sockets, verdict_on
+from p2pkit.classroom.labs._repeatable import same_run
+from p2pkit.classroom.labs._runs import also_visible, on_sockets, verdict_on
 from p2pkit.classroom.labs.check import (
     HALF_PERCENT,
     Case,
@@ -44,7 +47,6 @@ from p2pkit.harness import (
     Verdict,
     ask,
     play_whole,
-    same_again,
 )
 from p2pkit.harness.scenarios.student_protocol import examined
 
@@ -54,6 +56,8 @@ BANKER_DEPS = ("Banker", *PLANNER_DEPS)
 NEIGHBORS = 10
 FAIR_CLAIM = 10
 DEADLINE_S = 3.0
+
+_also_larger_quorum = also_visible("with a quorum of 4", quorum=4)
 
 # Simulated volunteer hosts.
 
@@ -205,6 +209,7 @@ def _send_results(
     "1.1", "Voter accepts a value once a quorum agrees on it", points=9,
     kind="one peer", names=VOTER_DEPS,
 )  # fmt: skip
+@_also_larger_quorum
 def accepts_on_quorum(subject: Subject, case: Case) -> Verdict:
     node = _new_server(subject, "Voter", case)
     quorum = case["quorum"]
@@ -224,7 +229,7 @@ def accepts_on_quorum(subject: Subject, case: Case) -> Verdict:
             not few and enough == [Accepted(3, 70)],
             "Accepted(3, 70) at the last of them",
             f"before it {few}, then {enough}",
-            "accept a value as soon as a quorum of results has it",
+            "is a value accepted as soon as `self.config.quorum` results have it?",
         ),
         ask(
             "a result that differs does not help",
@@ -242,7 +247,9 @@ def accepts_on_quorum(subject: Subject, case: Case) -> Verdict:
         ),
         _check_units_at_once(subject, case),
     )
-    return Verdict(essential(findings, 0, 1), case.seed, node.last_events())
+    return Verdict(
+        essential(first_advice_only(findings), 0, 1), case.seed, node.last_events()
+    )
 
 
 def _check_units_at_once(subject: Subject, case: Case) -> Finding:
@@ -274,6 +281,7 @@ def _check_units_at_once(subject: Subject, case: Case) -> Finding:
     "1.2", "Voter gives one vote to each host that was asked, and none to others",
     points=9, kind="one peer", names=VOTER_DEPS, needs=("1.1",),
 )  # fmt: skip
+@_also_larger_quorum
 def counts_fairly(subject: Subject, case: Case) -> Verdict:
     node = _new_server(subject, "Voter", case)
     quorum = case["quorum"]
@@ -347,7 +355,42 @@ def _check_no_idle_host(subject: Subject, case: Case, with_deadlines: bool) -> F
         not idle,
         "a task",
         idle,
-        "go through all units for each request, and give each task its own timer",
+        "does each request go through all units"
+        + (", and has each task its own timer?" if with_deadlines else "?"),
+    )
+    return seen_in(node, deduction(finding))
+
+
+def _check_one_task(subject: Subject, case: Case) -> Finding:
+    """Let one host ask while several units need a copy."""
+    node = _new_server(subject, "Planner", case, units=3)
+    tasks = _request_work(node, [0])
+    finding = ask(
+        "a request gets one task at most, however many units need a copy",
+        len(tasks) <= 1,
+        "one task",
+        tasks,
+        "does `hand_out` go on after it has given a task?",
+    )
+    return seen_in(node, deduction(finding))
+
+
+def _check_own_deadlines(subject: Subject, case: Case) -> Finding:
+    """Give out one copy of a unit, and the others half a deadline later."""
+    quorum = case["quorum"]
+    deadline_s = case["deadline_s"]
+    node = _new_server(subject, "Planner", case, units=1, deadline_s=deadline_s)
+    _request_work(node, [0])
+    node.wait(0.5 * deadline_s)
+    _request_work(node, range(1, quorum))
+    node.wait(0.6 * deadline_s)
+    due = _request_work(node, range(quorum, NEIGHBORS))
+    finding = ask(
+        "each task of a unit has its own deadline",
+        len(due) == 1,
+        "1 new task",
+        f"{len(due)} new tasks, when 1 of {quorum} copies was overdue",
+        "does each task have a timer that ends the wait for its host alone?",
     )
     return seen_in(node, deduction(finding))
 
@@ -361,6 +404,7 @@ def _request_work(node: OneNode, hosts: Sequence[int]) -> list[Any]:
     "2.1", "Planner hands out as many copies as a unit needs, each to another host",
     points=9, kind="one peer", names=PLANNER_DEPS, needs=("1.1",),
 )  # fmt: skip
+@_also_larger_quorum
 def assigns_replicas(subject: Subject, case: Case) -> Verdict:
     node = _new_server(subject, "Planner", case, units=1)
     quorum = case["quorum"]
@@ -376,7 +420,7 @@ def assigns_replicas(subject: Subject, case: Case) -> Verdict:
             first == [Task(0)] * quorum,
             f"{quorum} tasks",
             first,
-            "count the outstanding tasks too",
+            "do outstanding tasks count too, up to `self.config.quorum`?",
         ),
         ask(
             "no host gets a unit that it holds, or has voted on",
@@ -393,14 +437,18 @@ def assigns_replicas(subject: Subject, case: Case) -> Verdict:
             "only the largest group of equal votes counts toward the quorum",
         ),
         _check_no_idle_host(subject, case, with_deadlines=False),
+        _check_one_task(subject, case),
     )
-    return Verdict(essential(findings, 0, 1), case.seed, node.last_events())
+    return Verdict(
+        essential(first_advice_only(findings), 0, 1), case.seed, node.last_events()
+    )
 
 
 @check(
     "2.2", "Planner waits until the deadline, and no longer", points=9,
     kind="one peer", names=PLANNER_DEPS, needs=("2.1",), deadline_s=5.0,
 )  # fmt: skip
+@also_visible("with a quorum of 4 and a deadline of 40 s", quorum=4, deadline_s=40.0)
 def reissues_tasks(subject: Subject, case: Case) -> Verdict:
     quorum = case["quorum"]
     deadline_s = case["deadline_s"]
@@ -418,9 +466,9 @@ def reissues_tasks(subject: Subject, case: Case) -> Verdict:
             not early and due == [Task(0)],
             "no task before it, and one after",
             f"before {early}, after {due}",
-            "await a host for all of `self.config.deadline_s`"
+            "is a host awaited for all of `self.config.deadline_s`?"
             if early
-            else "set a timer with each task, and stop awaiting the host when it fires",
+            else "does each task set a timer of `self.config.deadline_s` that ends the wait?",
             2.0,
         ),
         ask(
@@ -431,14 +479,18 @@ def reissues_tasks(subject: Subject, case: Case) -> Verdict:
             "a missed deadline does not undo the assignment" if due else "",
         ),
         _check_no_idle_host(subject, case, with_deadlines=True),
+        _check_own_deadlines(subject, case),
     )
-    return Verdict(essential(findings, 0), case.seed, node.last_events())
+    return Verdict(
+        essential(first_advice_only(findings), 0), case.seed, node.last_events()
+    )
 
 
 @check(
     "2.3", "No task is sent that is not needed", points=10, kind="cost",
     names=PLANNER_DEPS, needs=("2.1",),
 )  # fmt: skip
+@advice_needs(reissues_tasks)
 def sends_no_extra_tasks(subject: Subject, case: Case) -> Verdict:
     run = _run_scenario(subject, "Planner", project_scenario(case, case.seed))
     lies = sum(result.value != result.unit**2 for _, result in _results(run))
@@ -451,7 +503,7 @@ def sends_no_extra_tasks(subject: Subject, case: Case) -> Verdict:
         bands.share(sent, needed) if _is_solved(run) else 0.0,
         bands.says(needed, "tasks"),
         f"{sent} tasks; {_describe_progress(run)}",
-        "if 2.2 passes: does a unit get a copy while enough of them are awaited?",
+        "does a unit get a copy while enough of them are awaited?",
     )
     return _verdict(finding, run)
 
@@ -460,6 +512,7 @@ def sends_no_extra_tasks(subject: Subject, case: Case) -> Verdict:
     "2.4", "All units are done about as fast as the honest hosts can", points=10,
     kind="cost", names=PLANNER_DEPS, needs=("2.1",),
 )  # fmt: skip
+@advice_needs(reissues_tasks)
 def keeps_all_busy(subject: Subject, case: Case) -> Verdict:
     run = _run_scenario(subject, "Planner", project_scenario(case, case.seed))
     useful = case["hosts"] - FAULTY_HOSTS.count(Liar) - FAULTY_HOSTS.count(DropoutHost)
@@ -485,6 +538,7 @@ def keeps_all_busy(subject: Subject, case: Case) -> Verdict:
     points=8, kind="one peer", names=BANKER_DEPS, needs=("1.1",),
     quorum=3,  # of two claims, the lowest is also a median
 )  # fmt: skip
+@_also_larger_quorum
 def grants_lowest_claim(subject: Subject, case: Case) -> Verdict:
     quorum = case["quorum"]
     node = _new_server(subject, "Banker", case)
@@ -540,6 +594,7 @@ def _check_later_payments(subject: Subject, case: Case) -> Finding:
     "3.2", "In a crowd, credit follows work", points=6, kind="simulated",
     names=BANKER_DEPS, needs=("2.1", "3.1"),
 )  # fmt: skip
+@advice_needs(grants_lowest_claim)
 def credit_follows_work(subject: Subject, case: Case) -> Verdict:
     run = _run_scenario(subject, "Banker", project_scenario(case, case.seed))
     voters: dict[int, list[str]] = defaultdict(list)
@@ -571,7 +626,7 @@ def is_deterministic(subject: Subject, case: Case) -> Verdict:
     planner = subject.protocol("Planner", SPEC)
     scenario = project_scenario(case, case.seed).but(lasts_s=6.0)
     run = play_whole(planner, scenario)
-    again = same_again(planner, scenario, run)
+    again = same_run(planner, scenario, run)
     if not _results(run):  # a silent protocol is trivially deterministic
         again = Finding(again.claim, 0.0, again.expected, "nothing to compare")
     return Verdict((again,), case.seed, run.last_events())
@@ -581,6 +636,7 @@ def is_deterministic(subject: Subject, case: Case) -> Verdict:
     "4.2", "All units are solved despite packet loss", points=7,
     kind="lossy", names=PLANNER_DEPS, needs=("2.2",), hosts=9, units=25, loss=0.3,
 )  # fmt: skip
+@advice_needs(reissues_tasks)
 def survives_loss(subject: Subject, case: Case) -> Verdict:
     link = Link(latency=Constant(0.01), loss=case["loss"])
     # The solution takes 45 to 93 s in 200 runs.
@@ -603,6 +659,7 @@ def survives_loss(subject: Subject, case: Case) -> Verdict:
     "4.3", "It works on real sockets", points=7, kind="sockets",
     names=PLANNER_DEPS, needs=("2.2",), hosts=10, units=6,
 )  # fmt: skip
+@advice_needs(survives_loss)
 def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
     scenario = project_scenario(case, case.seed, deadline_s=0.2).but(lasts_s=10.0)
     run = on_sockets(subject.protocol("Planner", SPEC), scenario, _has_ended)
