@@ -4,6 +4,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from itertools import pairwise
 
+from p2pkit.classroom.labs._repeatable import same_contents
 from p2pkit.classroom.labs._runs import also_visible, on_sockets, verdict_on
 from p2pkit.classroom.labs.check import Case, check, deduction, essential, exact
 from p2pkit.classroom.labs.evidence import seen_in
@@ -58,6 +59,7 @@ def _proofs(
     "1.1", "make_proof returns the Merkle proof of a leaf", points=12,
     kind="one peer", names=("make_proof",),
 )  # fmt: skip
+@also_visible("with 37 leaves", leaves=37)
 def makes_proof(subject: Subject, case: Case) -> Verdict:
     def tree_of(count: int, hint: str) -> Finding:
         wrong = [
@@ -71,7 +73,10 @@ def makes_proof(subject: Subject, case: Case) -> Verdict:
 
     findings = (
         tree_of(8, "nodes pair up from the left, and each pair has one parent"),
-        tree_of(case["leaves"], "the last one of an odd level is its own sibling"),
+        tree_of(
+            case["leaves"],
+            "is the last node of an odd level its own sibling, on all levels?",
+        ),
         apart(
             "each leaf of a tree of 1 has its proof",
             lambda: tree_of(1, "a single leaf is the root: its proof is []"),
@@ -94,8 +99,8 @@ def _check_second_tree(subject: Subject, case: Case) -> Finding:
         "a second tree of the same size has its own proofs",
         in_second == 8 or in_first < 8,
         "8 right proofs",
-        in_second,
-        "keep no level of a tree from one call to the next",
+        f"{in_second} right proofs",
+        "is a level of a tree kept from one call to the next?",
     )
     return deduction(finding)
 
@@ -104,6 +109,7 @@ def _check_second_tree(subject: Subject, case: Case) -> Finding:
     "1.2", "check_proof accepts valid Merkle proofs and no others", points=12,
     kind="one peer", names=("check_proof",),
 )  # fmt: skip
+@also_visible("with 37 leaves", leaves=37)
 def verifies_proof(subject: Subject, case: Case) -> Verdict:
     valid, forged, outside, alone = PROOF_HINTS
     tried: list[tuple[str, bool, tuple[bytes, int, list[bytes], bytes]]] = []
@@ -159,6 +165,8 @@ class BranchTester:
         self.rng = seeded(case.seed, "blocks")
         self.node = OneNode(kind, wire.Config(), neighbors=2, seed=case.seed)
         self.unit = self.rng.randint(2, 99)
+        # Versions of a block among which its id is chosen; only fork choice has ties.
+        self.candidates = 31 if name == "Follower" else 1
         self.ids = [wire.GENESIS]
         spent = (10, 0, 11), (1,), (2,)  # coin 0 is neither first nor last in its block
         moved = [self.moves_tip(n, 2, *coins) for n, coins in enumerate(spent)]
@@ -166,7 +174,7 @@ class BranchTester:
 
     def moves_tip(self, parent: int, work: int, *coins: int) -> bool:
         """Send a child of block `parent`; return whether it becomes the node's tip."""
-        shops = [self.rng.randbytes(4).hex() for _ in range(31)]
+        shops = [self.rng.randbytes(4).hex() for _ in range(self.candidates)]
         paid = [
             tuple(wire.Payment(self.unit + coin, to) for coin in coins) for to in shops
         ]
@@ -175,13 +183,28 @@ class BranchTester:
             for payments in paid
         ]
         # Middle, high and low ids take turns, so that no tie-break by id goes unseen.
-        block = sorted(blocks, key=lambda candidate: candidate.id)[
-            (15, -1, 0)[len(self.ids) % 3]
-        ]
+        blocks.sort(key=lambda candidate: candidate.id)
+        block = blocks[(self.candidates // 2, -1, 0)[len(self.ids) % 3]]
         self.ids.append(block.id)
         return wire.Have(block.id) in [
             packet.message for packet in self.node.hear(0, block)
         ]
+
+    def grow(self, parent: int, coins: range) -> None:
+        """Send a branch on top of block `parent`, with a block of work 1 per coin."""
+        for coin in coins:
+            payment = wire.Payment(self.unit + coin, "shop")
+            block = wire.Block(self.ids[parent], self.unit, (payment,))
+            parent = len(self.ids)
+            self.ids.append(block.id)
+            self.node.hear(0, block)
+
+
+_LONG_BRANCH = 120
+"""Blocks; more than the 100 that Bitcoin waits before it lets a reward be spent."""
+
+_TIES = 12
+"""Ties, of which a node that tosses a coin sits out all with probability 1 / 4,096."""
 
 
 BlockArgs = tuple[int, ...]
@@ -211,8 +234,35 @@ def _check_reorganizations(tester: BranchTester, name: str) -> Finding:
         came == right,
         right,
         came,
-        "decide from the branches as they are now, not from an earlier tip",
+        "does a decision depend on an earlier tip, and not on the branches alone?",
     )
+    return seen_in(tester.node, deduction(finding))
+
+
+def _check_long_branch(tester: BranchTester, name: str) -> Finding:
+    """Offer blocks whose fate depends on all of a long branch beside the tip."""
+    tester.moves_tip(3, _LONG_BRANCH - 5)  # the tip has 1 more work than that branch
+    coins = range(100, 100 + _LONG_BRANCH)
+    tester.grow(0, coins)
+    end = len(tester.ids) - 1
+    tester.node._begin_case()
+    if name == "Follower":
+        claim = f"a branch of {_LONG_BRANCH} blocks wins with more work, and in no tie"
+        losers = [((end, 1), "a tie")] * _TIES
+        hint = "do all blocks of a branch count, and does every tie end the same way?"
+    else:
+        claim = f"a coin is still spent up to {_LONG_BRANCH} blocks later"
+        losers = [
+            ((end, 2, coins[-depth]), f"a coin that was spent {depth} blocks earlier")
+            for depth in (10, _LONG_BRANCH // 2, _LONG_BRANCH)
+        ]
+        hint = "does it look at all ancestors, back to the first block?"
+    moves = (f"it moves for {what}" for x, what in losers if tester.moves_tip(*x))
+    mistake = next(moves, "")
+    if not mistake and not tester.moves_tip(end, 2, 7):
+        mistake = "it stays for a valid branch with more work"
+    expected = "it moves only for a valid branch with more work"
+    finding = ask(claim, not mistake, expected, mistake, hint)
     return seen_in(tester.node, deduction(finding))
 
 
@@ -230,11 +280,14 @@ def _check_tip_choices(
         came = ", ".join(
             "moves" if tester.moves_tip(*offer) else "stays" for offer in offers
         )
-        came = came if tester.follows_chain else "it does not follow a plain chain"
+        if not tester.follows_chain:
+            came = "it does not follow a plain chain"
+            hint = "does it move to a valid block that extends its tip?"
         findings.append(ask(claim, came == right, right, came, hint))
     worst = min(range(len(tried)), key=lambda place: findings[place].share)
-    if all(finding.holds for finding in findings):  # or it would repeat a failure
-        findings.append(_check_reorganizations(BranchTester(subject, name, case), name))
+    for later_test in _check_reorganizations, _check_long_branch:
+        if all(finding.holds for finding in findings):  # or it would repeat a failure
+            findings.append(later_test(BranchTester(subject, name, case), name))
     return Verdict(essential(findings, 0), case.seed, nodes[worst].node.last_events())
 
 
@@ -358,7 +411,7 @@ def _shops_paid(branch: list[wire.Block]) -> list[str]:
     ]
 
 
-def _check_agreement(run: Run) -> Verdict:
+def _check_agreement(run: Run, *more: Finding) -> Verdict:
     """Check the nodes' tips against the blocks that were actually sent."""
     branches = _branches(run)
     best = max(branches, key=lambda x: sum(b.work for b in branches[x]), default=b"")
@@ -372,7 +425,7 @@ def _check_agreement(run: Run) -> Verdict:
         f"{there} nodes there, payments: {spent}",
         "do 2.1 and 3.1 pass in full?",
     )
-    return verdict_on(run, [finding])
+    return verdict_on(run, [finding, *more])
 
 
 @check(
@@ -380,7 +433,9 @@ def _check_agreement(run: Run) -> Verdict:
     kind="simulated", names=("Auditor", "Follower"), needs=("3.1",),
 )  # fmt: skip
 def heals_partition(subject: Subject, case: Case) -> Verdict:
-    return _check_agreement(_play(subject, partitioned_scenario(case, case.seed)))
+    run = _play(subject, partitioned_scenario(case, case.seed))
+    again = same_contents(subject.protocol("Auditor", wire.SPEC), run, _tips_agree)
+    return _check_agreement(run, deduction(again))
 
 
 SHORT_CHAINS = 20
