@@ -5,6 +5,7 @@ from typing import Any
 
 from msgspec.structs import asdict, replace
 
+from p2pkit.classroom.labs._runs import also_visible
 from p2pkit.classroom.labs.check import Case, check, deduction, essential, number_of
 from p2pkit.classroom.labs.lab11_packets.codec import CODEC, ENTRY, HEADER, SPEC
 from p2pkit.classroom.labs.lab11_packets.traffic import at_server, attack, capture
@@ -49,7 +50,7 @@ def _all_of(case: Case, *findings: Finding, events: tuple[str, ...] = ()) -> Ver
 
 
 @check("1.1", "Pex dissects and rebuilds messages", points=16, kind="one peer",
-       names=("rewrite", "Pex"), counts=(0, 4, 20))  # fmt: skip
+       names=("rewrite", "Pex"), counts=(0, 1, 4, 20, 70))  # fmt: skip
 def dissects(subject: Subject, case: Case) -> Verdict:
     rng = seeded(case.seed, "messages")
     findings = []
@@ -93,7 +94,8 @@ def accounts(subject: Subject, case: Case) -> Verdict:
     wanted["ethernet"] = sum(map(len, frames)) - sum(wanted.values())
     ledger = subject.call("ledger", frames)
     hint = "which sum differs, and for which frame?"
-    if isinstance(ledger, dict) and ledger.get("ethernet") != wanted["ethernet"]:
+    unpadded = ETHERNET * len(frames)
+    if isinstance(ledger, dict) and ledger.get("ethernet") == unpadded:
         hint = "does the IP packet fill a short frame, or is there padding?"
     sums = ask("all sums", ledger == wanted, str(wanted), ledger, hint)
     if not sums.holds:
@@ -105,7 +107,7 @@ def accounts(subject: Subject, case: Case) -> Verdict:
         isinstance(second, dict) and sum(second.values()) == total,
         f"{total} bytes in all",
         second,
-        "start each call with a new dictionary",
+        "does each call start with a new dictionary?",
     )
     return Verdict((sums, deduction(again)), case.seed)
 
@@ -125,11 +127,21 @@ def amplifies(subject: Subject, case: Case) -> Verdict:
         reason = f"the packet from forge would be dropped: {error}"
         raise LabError(reason) from error
     right = datagram(*ends, payload, 0)[ETHERNET : ETHERNET + IP + UDP]
-    # The IP protocol, then addresses, ports, UDP length and checksum.
-    is_sent = data[9] == right[9] and data[12:28] in (right[12:], right[12:26] + NO_SUM)
-    if not is_sent or not isinstance(query, Query):
-        reason = "send a UDP query from victim to server, and let scapy set checksums"
+    flaws = {
+        "is not UDP": data[9] != right[9],
+        "does not go from the victim to the server": data[12:24] != right[12:24],
+        "has a wrong UDP length": data[24:26] != right[24:26],
+        "has a wrong UDP checksum": data[26:28] not in (right[26:], NO_SUM),
+        "holds no query": not isinstance(query, Query),
+    }
+    if any(flaws.values()):
+        flaw = next(flaw for flaw, is_present in flaws.items() if is_present)
+        reason = (
+            f"the packet from forge {flaw}: send a UDP query from victim to server, "
+            "and let scapy set lengths and checksums"
+        )
         raise LabError(reason)
+    assert isinstance(query, Query)
     factor = (IP + UDP + HEADER.size + ENTRY.size * query.count) / len(data)
     # Never shown: a student could compute the node's limit on `count` from it.
     best = (IP + UDP + CODEC.max_bytes) / (IP + UDP + len(CODEC.encode(Query(0, 0))))
@@ -144,7 +156,7 @@ def amplifies(subject: Subject, case: Case) -> Verdict:
         isinstance(second, bytes | bytearray) and second[12:24] == addresses,
         addresses.hex(" "),
         second[12:24].hex(" ") if isinstance(second, bytes) else repr(second)[:60],
-        "build a new packet in each call",
+        "does each call build a new packet from its arguments?",
     )
     return Verdict((*findings, deduction(again)), case.seed)
 
@@ -159,11 +171,13 @@ def detects(subject: Subject, case: Case) -> Verdict:
         wanted = sorted({scenario.address(act.node)[0] for act in scenario.acts})
         victims = subject.call("find_victims", capture(scenario)[1])
         holds = isinstance(victims, list) and sorted(victims, key=str) == wanted
+        measured = str(victims)
         hint = "what does a client remember that an attacker cannot see?"
         if isinstance(victims, list) and any(host not in wanted for host in victims):
-            hint = "an honest client is named: think of loss, restart and wraparound"
+            measured = f"{victims}, which includes an honest client"
+            hint = "is a loss, a restart or a wraparound taken for an attack?"
         findings.append(
-            ask(f"a capture with {name}", holds, str(wanted), victims, hint)
+            ask(f"a capture with {name}", holds, str(wanted), measured, hint)
         )
     return _all_of(case, *findings)
 
@@ -183,8 +197,9 @@ def _poll(node: OneNode, client: Address, last: Query, flood: int = 0) -> Query:
             for reply in replies
         ):
             reason = (
-                "a spoofed query must get no peers, but did while its victim asked "
-                f"amid {flood} of them: which queries does a cookie vouch for?"
+                f"one of {flood} spoofed queries got peers while its victim was "
+                "asking, but a spoofed query must get no peers: which queries does a "
+                "cookie vouch for?"
             )
             raise LabError(reason)
         replies = [reply for reply in replies if reply.txid == query.txid]
@@ -194,8 +209,9 @@ def _poll(node: OneNode, client: Address, last: Query, flood: int = 0) -> Query:
     got = sum(len(reply.peers) for reply in replies if isinstance(reply, Peers))
     if got != query.count:
         reason = (
-            f"an honest client must get its {query.count} peers after at most one "
-            f"Retry, eight times a second, but got {got} amid {flood} spoofed queries"
+            f"an honest client got {got} of its {query.count} peers amid {flood} "
+            "spoofed queries; it must get all after at most one Retry, eight times a "
+            "second"
         )
         raise LabError(reason)
     return query
@@ -286,6 +302,11 @@ def is_cheap(subject: Subject, case: Case) -> Verdict:
     # Hidden cases of earlier source notebooks name cookies here too.
     if not (defense := defends(subject, case)).passed:
         return defense
+    return _check_retries(subject, case)
+
+
+@also_visible("with two victims and 10% loss", victims=2, loss=0.1)
+def _check_retries(subject: Subject, case: Case) -> Verdict:
     scenario = attack(4, case.seed, case["victims"], loss=case["loss"], lasts_s=130.0)
     run = play_whole(subject.protocol("Guarded", SPEC), scenario)
     exchanges: dict[str, dict[int, list[type]]] = {name: {} for name in run.names[1:]}
