@@ -1,15 +1,17 @@
 """The checks of lab 12: properties, plans, the repair, and questions."""
 
 from collections.abc import Collection, Iterator, Mapping
-from itertools import pairwise
+from itertools import chain, pairwise, product
 from types import SimpleNamespace
 from typing import Any
 
 from msgspec.structs import replace
 
 from p2pkit.classroom.labs import lab12_break_it
+from p2pkit.classroom.labs._repeatable import same_contents
 from p2pkit.classroom.labs._runs import verdict_on
-from p2pkit.classroom.labs.check import Case, Check, essential, together
+from p2pkit.classroom.labs.check import Case, Check, deduction, essential, together
+from p2pkit.classroom.labs.evidence import worst
 from p2pkit.classroom.labs.lab12_break_it import plans
 from p2pkit.classroom.labs.lab12_break_it.plans import history_of, scenario_of
 from p2pkit.classroom.labs.lab12_break_it.systems import (
@@ -39,6 +41,8 @@ from p2pkit.observe.calls import Call
 MAX_PLANS = 5
 _BUGS_TO_CATCH = 4  # any four: handouts of version 0.6 gave each student four of them
 REGISTER = checkers.Register(0)
+_DISTANCE = 20  # calls or values between the two ends of a violation in a long example
+_REPEATED_RUNS = 4  # of the repair; each has 15 reads, of which several write back
 
 _Causes = Mapping[int, Collection[int]]
 """The values that must be delivered before each value."""
@@ -115,10 +119,9 @@ def _is_in_causal_order(log: list[int], causes: _Causes) -> bool:
     return all(set(causes[value]) <= set(log[: log.index(value)]) for value in log)
 
 
-def _property(subject: Subject, case: Case) -> Verdict:
-    rng = seeded(case.seed)
-    family = case["family"]
-    wrong = ""
+def _random_examples(family: str, seed: int) -> Iterator[tuple[Any, bool]]:
+    """Yield a property's arguments from short runs, each with the truth."""
+    rng = seeded(seed)
     protocol = PROTOCOLS[family]
     span_s = {"store": 0.45, "broadcast": 0.09}[family]
     for _ in range(30):
@@ -128,26 +131,68 @@ def _property(subject: Subject, case: Case) -> Verdict:
         if family == "store":  # as in most plans, a write begins with the run
             first = min(step for step in plan if step[0] == "write")
             plan[plan.index(first)] = "write", 0.0, first[2]
-        run = play_whole(protocol, scenario_of(plan, family, case.seed))
-        for observation, truth in (_observe(run, family, rng) for _ in range(20)):
-            if (answer := subject.call(f"{family}_ok", *observation)) is not truth:
-                shown = "; ".join(
-                    map(str, observation[0] if family == "store" else observation)
-                )
-                wrong = f"{answer!r:.20} instead of {truth} for {shown}"
+        run = play_whole(protocol, scenario_of(plan, family, seed))
+        yield from (_observe(run, family, rng) for _ in range(20))
+
+
+def _long_histories() -> Iterator[tuple[Any, bool]]:
+    """Yield histories whose last read depends on calls that ended long before it."""
+    for verb, is_kept in product(("read", "write"), (True, False)):
+        steps = [("write", 1), ("write", 2)]
+        later = range(3, 3 + _DISTANCE)
+        steps += [(verb, value if verb == "write" else 2) for value in later]
+        steps.append(("read", steps[-1][1] if is_kept else 1))
+        history = []
+        for number, (what, value) in enumerate(steps):
+            args = (value,) if what == "write" else ()
+            span_s = number / 4, number / 4 + 0.125
+            history.append(Call(number % NODES, what, args, *span_s, "ok", value))
+        yield (history,), is_kept
+
+
+def _long_logs() -> Iterator[tuple[Any, bool]]:
+    """Yield logs in which many values lie between value 2 and its cause, value 1."""
+    others = list(range(3, 3 + _DISTANCE))
+    origins = {1: 0, 2: 1} | dict.fromkeys(others, 2)
+    for at_origin, at_last, is_kept in (
+        ([1, 2, *others], [1, *others, 2], True),
+        ([1, 2, *others], [2, *others, 1], False),
+        ([1, *others, 2], [*others, 2, 1], False),
+    ):
+        logs = [[1, *others, 2], at_origin, [*others, 1, 2], [1, *others, 2], at_last]
+        yield (dict(origins), logs), is_kept
+
+
+def _property(subject: Subject, case: Case) -> Verdict:
+    family = case["family"]
+    long_examples = _long_histories() if family == "store" else _long_logs()
+    wrong = ""
+    # The last mistake is shown, and a short example is easier to read.
+    for observation, truth in chain(long_examples, _random_examples(family, case.seed)):
+        if (answer := subject.call(f"{family}_ok", *observation)) is not truth:
+            parts = observation[0] if family == "store" else observation
+            shown = "; ".join(map(str, parts))
+            wrong = f"{answer!r:.20} instead of {truth} for {shown}"
     claim = "it is True if the promise is kept, and False if it is broken"
-    finding = ask(claim, not wrong, "600 right answers", wrong or "all are right")
+    finding = ask(claim, not wrong, "only right answers", wrong or "all are right")
     return Verdict((finding,), case.seed)
+
+
+def _plan_scenarios(subject: Subject, case: Case) -> list[Scenario]:
+    """Return the student's plans as scenarios; raise `LabError` if one is invalid."""
+    family = case["family"]
+    suite = subject.call(f"{family}_plans")
+    if not isinstance(suite, list) or len(suite) > MAX_PLANS:
+        reason = f"expected a list of at most {MAX_PLANS} plans, not {suite!r:.60}"
+        raise LabError(reason)
+    return [scenario_of(plan, family, case.seed, case["steps"]) for plan in suite]
 
 
 def _bugs(subject: Subject, case: Case) -> Verdict:
     """Pay only for alarms at real violations, so recognizing a system gains nothing."""
-    suite = subject.call(f"{(family := case['family'])}_plans")
+    family = case["family"]
+    scenarios = _plan_scenarios(subject, case)
     findings = []
-    if not isinstance(suite, list) or len(suite) > MAX_PLANS:
-        reason = f"expected a list of at most {MAX_PLANS} plans, not {suite!r:.60}"
-        raise LabError(reason)
-    scenarios = [scenario_of(plan, family, case.seed, case["steps"]) for plan in suite]
     own: Any = lab12_break_it.LAB.parameters(case._ticket)
     names = {config: name for name, config in lineup(family, own.seed).items()}
     for config in systems_of(family):  # in the same order for all students
@@ -168,7 +213,20 @@ def _bugs(subject: Subject, case: Case) -> Verdict:
             claim = f"the bug in {name} is caught"
             findings.append(ask(claim, bool(caught), "an alarm", caught or missed))
     findings.sort(key=lambda finding: finding.claim)  # the order would reveal the bugs
-    return Verdict(_weighted_bugs(findings), case.seed)
+    again = _check_same_plans(subject, case, scenarios)
+    return Verdict((*_weighted_bugs(findings), deduction(again)), case.seed)
+
+
+def _check_same_plans(subject: Subject, case: Case, first: list[Scenario]) -> Finding:
+    """Ask for the plans until a toss of a coin shows with probability 1 - 1 / 1,024."""
+    is_same = all(_plan_scenarios(subject, case) == first for _ in range(10))
+    return ask(
+        "the plans are the same each time",
+        is_same,
+        "the same plans from each call",
+        "the same" if is_same else "a later call returned other plans",
+        "does each call begin with a new `random.Random` and a fixed seed?",
+    )
 
 
 def _weighted_bugs(findings: list[Finding]) -> tuple[Finding, ...]:
@@ -260,8 +318,11 @@ def _repair_scenarios(seed: int) -> Iterator[Scenario]:
 def _repair(subject: Subject, case: Case) -> Verdict:
     repaired = subject.protocol("Repaired", SPEC)
     verdict = Verdict()
-    for scenario in _repair_scenarios(case.seed):
+    repeats = []
+    for number, scenario in enumerate(_repair_scenarios(case.seed)):
         run = play_whole(repaired, scenario)
+        if number < _REPEATED_RUNS:
+            repeats.append(same_contents(repaired, run))
         history = history_of(run)
         majority = run.scenario.cuts[-1].groups[-1]
         stuck = [
@@ -273,8 +334,9 @@ def _repair(subject: Subject, case: Case) -> Verdict:
         safe = ask("linearizability", bool(report), "holds", report.detail or "holds")
         live = ask("the majority's calls return", not stuck, "all", stuck or "all")
         if (verdict := verdict_on(run, essential((safe, live), 0, 1))).share < 1:
-            break
-    return verdict
+            return verdict
+    again = deduction(worst(repeats, lambda finding: finding.share))
+    return replace(verdict, findings=(*verdict.findings, again))
 
 
 def _cost(subject: Subject, case: Case) -> Verdict:
