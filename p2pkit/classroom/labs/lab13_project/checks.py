@@ -3,13 +3,20 @@
 from collections import Counter
 from collections.abc import Callable, Iterable
 from contextlib import suppress
-from functools import partial
+from functools import partial, wraps
 from itertools import count, product
 from typing import Any
 
-from p2pkit.classroom.labs._runs import verdict_on
-from p2pkit.classroom.labs.check import Case, check, essential, together
-from p2pkit.classroom.labs.lab13_project.testbed import K, Testbed, key_of, parse, where
+from p2pkit.classroom.labs._runs import also_visible, verdict_on
+from p2pkit.classroom.labs.check import Case, Judge, check, essential, together
+from p2pkit.classroom.labs.lab13_project.testbed import (
+    K,
+    Testbed,
+    key_of,
+    parse,
+    program_port,
+    where,
+)
 from p2pkit.core import Contact, RequestTimeout, format_address
 from p2pkit.core.driver import seeded
 from p2pkit.core.libraries import bencode
@@ -30,6 +37,22 @@ INVALID = (
     b"-1:", b"li1e", b"d1:ae", b"di1ei2ee", b"d1:ai1e", b"i1ei2e", b"99999999999:a",
     b"i+1e",
 )  # fmt: skip
+
+
+def _also_simulated(what: str, **given: Any) -> Callable[[Judge], Judge]:
+    """Apply `also_visible`, but not to a program: it takes minutes and has no grade."""
+
+    def decorate(judge: Judge) -> Judge:
+        both = also_visible(what, **given)(judge)
+
+        @wraps(judge)
+        def either(subject: Subject, case: Case) -> Verdict:
+            is_program = program_port(subject) is not None
+            return judge(subject, case) if is_program else both(subject, case)
+
+        return either
+
+    return decorate
 
 
 def _rule(claim: str, test: Callable[..., object], *args: Any) -> Finding:
@@ -59,7 +82,8 @@ def _differs(addresses: Iterable[str] | None, nodes: Iterable[Any]) -> str:
 
 
 def _most(claim: str, good: int, total: int, share: float, hint: str) -> Finding:
-    return ask(claim, good >= share * total, f"{share:.0%} of {total}", good, hint)
+    expected = f"{share:.0%} of {total}"
+    return ask(claim, good >= share * total, expected, f"{good} of {total}", hint)
 
 
 def _contacts(
@@ -154,6 +178,7 @@ def pings(subject: Subject, case: Case) -> Verdict:
 
 
 @stage("3.1", "The routing table keeps eight nodes a bucket", points=8, size=60)
+@_also_simulated("with 90 nodes", size=90)
 def keeps_buckets(subject: Subject, case: Case) -> Verdict:
     bed = Testbed(subject, case)
     bed.command("ping", bed.puppet())
@@ -230,6 +255,7 @@ def looks_up(subject: Subject, case: Case) -> Verdict:
 
 @stage("6.1", "The node stores peers with valid tokens", points=8, size=12,
        minute_s=1.0)  # fmt: skip
+@_also_simulated("with a minute of 3 s", minute_s=3.0)
 def checks_tokens(subject: Subject, case: Case) -> Verdict:
     # A forger can run the same code with the same id, address and clock.
     twin = Testbed(subject, case, variant="twin")
@@ -324,7 +350,9 @@ def announces(subject: Subject, case: Case) -> Verdict:
     kept = format_address(swarm[0]) in (bed.command(f"get_peers {key:040x}") or ())
     findings = [
         ask("`get_peers` reaches a node five hops away", got > 0, "its peers", got),
-        _most("it gives every peer it got", got + kept, 21, 1.0, "merge all values"),
+        _most(
+            "it gives every peer it got", got + kept, 21, 1.0, "are all values kept?"
+        ),
         _most(
             FINDS,
             successes,
@@ -366,6 +394,7 @@ def survives_loss(subject: Subject, case: Case) -> Verdict:
 
 
 @hardening("7.2", "The node forgets crashed nodes", points=5, size=40, minute_s=1.0)
+@_also_simulated("with 60 nodes and a minute of 2 s", size=60, minute_s=2.0)
 def evicts(subject: Subject, case: Case) -> Verdict:
     bed = Testbed(subject, case, is_joined=True)
     known = bed.command("table") or []

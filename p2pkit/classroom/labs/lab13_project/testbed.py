@@ -43,6 +43,12 @@ def key_of(message: Any) -> int:
     return getattr(message, "target", 0) or getattr(message, "infohash", 0)
 
 
+def program_port(subject: Subject) -> int | None:
+    """Return the free port that the bridge to a real program chose; else None."""
+    protocol = subject.protocol("Hosted", SPEC)
+    return getattr(getattr(protocol, "inside", None), "port", None)
+
+
 class KrpcJournal(Journal):
     """A journal that shows raw datagrams as KRPC messages."""
 
@@ -99,8 +105,7 @@ class Testbed:
     ) -> None:
         protocol = subject.protocol("Hosted", SPEC)
         size = case["size"]
-        # The notebook's bridge to a real program chooses a port that is free.
-        self._port = getattr(getattr(protocol, "inside", None), "port", 6881)
+        self._port = program_port(subject) or 6881
         self.config = Config(minute_s=case.given.get("minute_s", 60.0))
         self.rng = seeded(case.seed, "testbed")
         self._numbers = count(1)
