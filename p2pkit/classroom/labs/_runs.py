@@ -8,6 +8,7 @@ from typing import Any, TypeVar
 from msgspec import structs
 
 from p2pkit import harness
+from p2pkit.classroom.labs._case_parameters import other_parameters
 from p2pkit.classroom.labs.check import Case, Judge
 from p2pkit.core import Settings
 from p2pkit.harness import Finding, Picture, Rate, Run, Scenario, Subject, Verdict
@@ -50,6 +51,27 @@ def also_visible(what: str, **given: Any) -> Callable[[Judge], Judge]:
             return structs.replace(second, findings=findings)
 
         return both
+
+    return decorate
+
+
+def also_highest(what: str, package: Any, **given: Any) -> Callable[[Judge], Judge]:
+    """Like `also_visible`, with the highest parameters of a `package`'s lab.
+
+    As in a hidden case, `lab.parameters` follows, so code may read a size from it.
+    """
+
+    def decorate(judge: Judge) -> Judge:
+        @wraps(judge)
+        def with_parameters(subject: Subject, case: Case) -> Verdict:
+            if "is_highest" not in case.given:
+                return judge(subject, case)
+            _, ticket = package.LAB._extremes
+            highest = replace(case, parameters=package.LAB.parameters(ticket))
+            with other_parameters(ticket):
+                return judge(subject, highest)
+
+        return also_visible(what, is_highest=True, **given)(with_parameters)
 
     return decorate
 

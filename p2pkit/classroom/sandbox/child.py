@@ -21,7 +21,7 @@ from typing import Any
 
 import msgspec
 
-from p2pkit.classroom.labs._case_parameters import parameters_from
+from p2pkit.classroom.labs._case_parameters import parameters_from, reloading
 from p2pkit.classroom.labs._older_checks import examine_case
 from p2pkit.classroom.labs.lab import LOADED_MODULE
 from p2pkit.classroom.sandbox import guards, wire
@@ -261,7 +261,8 @@ class Child:
                 raise LabError(reason)
             return unused.pop()
 
-        verdict, _ = examine_case(self.labs[room][check_id], case, load)
+        with reloading(self.run_cells):
+            verdict, _ = examine_case(self.labs[room][check_id], case, load)
         return msgspec.json.encode(verdict)
 
     def _activate(self, node: int) -> Any:

@@ -24,6 +24,7 @@ from typing import Any, NoReturn
 
 import msgspec
 
+from p2pkit.classroom.labs._case_parameters import reloading
 from p2pkit.classroom.labs._older_checks import examine_case
 from p2pkit.classroom.labs.check import NOT_UNDERSTOOD, Case
 from p2pkit.classroom.sandbox import guards, zygote
@@ -166,7 +167,7 @@ class CheckProcess:
         case = self._request.case
         seed = case.seed
         try:
-            with watched():
+            with watched(), reloading(self._reload):
                 verdict, _ = examine_case(self._check, case, self._subject)
         except (Endless, SystemExit) as error:
             verdict = Verdict(seed=seed, stopped=str(student_error(error, "your code")))
@@ -185,6 +186,13 @@ class CheckProcess:
             load_s = 0.0
         sys.stdout = sys.stderr = self._printed
         return LoadedSubject(vars(self._shared.module), self._shared.closed, load_s)
+
+    def _reload(self) -> None:
+        """Run the cells again in the middle of a case, without their output."""
+        sys.stdout = sys.stderr = self._shared.printed
+        self._load_errors.clear()
+        self._load()
+        sys.stdout = sys.stderr = self._printed
 
     def _load(self) -> float:
         """Run the cells; return the processor time that they took."""

@@ -21,6 +21,7 @@ from typing import Any, ClassVar, NoReturn, Self, TypeVar
 
 import msgspec
 
+from p2pkit.classroom.labs._case_parameters import case_ticket
 from p2pkit.classroom.sandbox import guards, isolation, wire, zygote
 from p2pkit.classroom.sandbox.child import Cell
 from p2pkit.classroom.sandbox.isolation import MIB, Allowance, Limits, UsageAccount
@@ -269,7 +270,7 @@ class Sandbox:
             cpu_s=limits.cpu_s,
             memory_bytes=limits.memory_bytes,
             is_trial=bool(trial),
-            parameters_ticket=self._parameters_ticket,
+            parameters_ticket=case_ticket() or self._parameters_ticket,
         )
         sock = ChildSocket(
             client.fork(order),
@@ -570,7 +571,7 @@ class Sandboxed(Examined):
         self.places.add(ctx.me.address)
         self.sandbox.account.on_child()
         run = self.sandbox.run
-        ticket = self.sandbox._parameters_ticket
+        ticket = case_ticket() or self.sandbox._parameters_ticket
         self._slot = self.sandbox.hosts.allocate(
             self.cells, ctx.me.address, run, ticket
         )
