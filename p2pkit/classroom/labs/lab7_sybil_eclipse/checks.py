@@ -918,7 +918,7 @@ def tries_disjoint_paths(subject: Subject, case: Case) -> Verdict:
                 not skipped,
                 "no closer contact is skipped",
                 f"{len(skipped)} skipped",
-                "are the contacts still sorted by distance to the key when you return them?",
+                "is the list that you return sorted by distance to the key?",
             )
         ),
         _check_later_reads(node, peers, key, asked, is_first_right=not skipped),

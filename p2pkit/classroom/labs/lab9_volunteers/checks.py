@@ -468,7 +468,7 @@ def reissues_tasks(subject: Subject, case: Case) -> Verdict:
             f"before {early}, after {due}",
             "is a host awaited for all of `self.config.deadline_s`?"
             if early
-            else "does each task set a timer of `self.config.deadline_s` that ends the wait?",
+            else "does a timer end each wait after `self.config.deadline_s`?",
             2.0,
         ),
         ask(
