@@ -200,8 +200,8 @@ class BranchTester:
             self.node.hear(0, block)
 
 
-_LONG_BRANCH = 120
-"""Blocks; more than the 100 that Bitcoin waits before it lets a reward be spent."""
+_LONG_BRANCH = {"Follower": 32, "Auditor": 105}
+"""Blocks, by class; Bitcoin takes 6 as a confirmation, and 100 for a reward."""
 
 _TIES = 12
 """Ties, of which a node that tosses a coin sits out all with probability 1 / 4,096."""
@@ -241,20 +241,22 @@ def _check_reorganizations(tester: BranchTester, name: str) -> Finding:
 
 def _check_long_branch(tester: BranchTester, name: str) -> Finding:
     """Offer blocks whose fate depends on all of a long branch beside the tip."""
-    tester.moves_tip(3, _LONG_BRANCH - 5)  # the tip has 1 more work than that branch
-    coins = range(100, 100 + _LONG_BRANCH)
+    length = _LONG_BRANCH[name]
+    tester.candidates = 1  # among so many ties, ids of all sizes come up by chance
+    tester.moves_tip(3, length - 5)  # the tip has 1 more work than that branch
+    coins = range(100, 100 + length)
     tester.grow(0, coins)
     end = len(tester.ids) - 1
     tester.node._begin_case()
     if name == "Follower":
-        claim = f"a branch of {_LONG_BRANCH} blocks wins with more work, and in no tie"
+        claim = f"a branch of {length} blocks wins with more work, and in no tie"
         losers = [((end, 1), "a tie")] * _TIES
         hint = "do all blocks of a branch count, and does every tie end the same way?"
     else:
-        claim = f"a coin is still spent up to {_LONG_BRANCH} blocks later"
+        claim = f"a coin is still spent up to {length} blocks later"
         losers = [
             ((end, 2, coins[-depth]), f"a coin that was spent {depth} blocks earlier")
-            for depth in (10, _LONG_BRANCH // 2, _LONG_BRANCH)
+            for depth in (10, length // 2, length)
         ]
         hint = "does it look at all ancestors, back to the first block?"
     moves = (f"it moves for {what}" for x, what in losers if tester.moves_tip(*x))

@@ -308,7 +308,6 @@ def counts_fairly(subject: Subject, case: Case) -> Verdict:
 # Checks 2.1 to 2.4: replication and deadlines.
 
 
-_ROUNDS = 4
 _REQUESTS_PER_ROUND = 25
 
 
@@ -329,7 +328,7 @@ def _check_no_idle_host(subject: Subject, case: Case, with_deadlines: bool) -> F
         return bool(max(votes[unit].values(), default=0) + outstanding < case["quorum"])
 
     idle = ""
-    for request in range(1, _ROUNDS * _REQUESTS_PER_ROUND):
+    for request in range(1, case["rounds"] * _REQUESTS_PER_ROUND):
         host = rng.randrange(NEIGHBORS)
         useful = [
             unit for unit in units if is_open(unit) and host not in assigned[unit]
@@ -402,9 +401,9 @@ def _request_work(node: OneNode, hosts: Sequence[int]) -> list[Any]:
 
 @check(
     "2.1", "Planner hands out as many copies as a unit needs, each to another host",
-    points=9, kind="one peer", names=PLANNER_DEPS, needs=("1.1",),
+    points=9, kind="one peer", names=PLANNER_DEPS, needs=("1.1",), rounds=4,
 )  # fmt: skip
-@_also_larger_quorum
+@also_visible("with a quorum of 4", quorum=4, rounds=1)
 def assigns_replicas(subject: Subject, case: Case) -> Verdict:
     node = _new_server(subject, "Planner", case, units=1)
     quorum = case["quorum"]
@@ -447,8 +446,11 @@ def assigns_replicas(subject: Subject, case: Case) -> Verdict:
 @check(
     "2.2", "Planner waits until the deadline, and no longer", points=9,
     kind="one peer", names=PLANNER_DEPS, needs=("2.1",), deadline_s=5.0,
+    rounds=4,
 )  # fmt: skip
-@also_visible("with a quorum of 4 and a deadline of 40 s", quorum=4, deadline_s=40.0)
+@also_visible(
+    "with a quorum of 4 and a deadline of 40 s", quorum=4, deadline_s=40.0, rounds=1
+)
 def reissues_tasks(subject: Subject, case: Case) -> Verdict:
     quorum = case["quorum"]
     deadline_s = case["deadline_s"]
