@@ -52,16 +52,13 @@ MISTAKES = {
 }
 """One wrong answer per lab; together they fail every kind of check."""
 
-PREDICTABLE_LABS = COURSE.slugs[:7]
-
 
 def green_mistakes(proofs: list[TrialResult]) -> list[str]:
     """Return the wrong answers that lose points although their notebook is green."""
     return [
         str(proof.trial)
         for proof in proofs
-        if proof.trial.slug in PREDICTABLE_LABS
-        and not proof._fails_visibly
+        if not proof._fails_visibly
         and any(proof.points.get(x.id, 100) < x.points for x in find(proof.trial.slug))
     ]
 

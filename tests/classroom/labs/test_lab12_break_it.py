@@ -76,7 +76,9 @@ def test_any_four_bugs_earn_all_points(
 def test_solution_catches_every_bug(family: str, check: str) -> None:
     verdict = LAB[check].examine(solved(), LAB.case(check, "generic"))
 
-    assert [x.holds for x in verdict.findings] == [True] * len(BUGS[family])
+    *bugs, same_plans = verdict.findings
+    assert [x.holds for x in bugs] == [True] * len(BUGS[family])
+    assert same_plans.holds
 
 
 @pytest.mark.parametrize(
