@@ -248,6 +248,7 @@ def _check_long_branch(tester: BranchTester, name: str) -> Finding:
     tester.grow(0, coins)
     end = len(tester.ids) - 1
     tester.node._begin_case()
+    losers: list[tuple[BlockArgs, str]]
     if name == "Follower":
         claim = f"a branch of {length} blocks wins with more work, and in no tie"
         losers = [((end, 1), "a tie")] * _TIES
