@@ -236,9 +236,6 @@ def picture(
     borders = _node_borders(hops, lines)
     borders |= {viewer: SOURCE_BORDER} if viewer else {}
     dots, legend = _node_markers(graph, where, color_by, size_by, borders)
-    is_round = all(abs(hypot(*place) - 1) < 0.01 for place in where.values())
-    if size_by is None and not is_round and name not in ID_LAYOUTS:
-        dots, legend = _with_hubs(graph, dots, legend)
     legend += _edge_legend(edge_groups, scene)
     drawn = Picture(
         dots=_with_path_labels(dots, lines),
@@ -258,21 +255,25 @@ def picture(
         link_count=link_count,
         step_count=len(hops),
     )
+    if size_by is None:
+        drawn = _with_hubs(drawn, graph)
     if key is not None and target is not None and not drawn.has_keys:
         cross = Swatch("cross", KEY_COLOR, f"key {short(key, id_bits(graph))}")
         drawn = drawn._replace(legend=(*drawn.legend, cross))
     return _with_own_colors(drawn, scene) if scene and color_by == "state" else drawn
 
 
-def _with_hubs(
-    graph: Overlay, dots: tuple[NodeMarker, ...], legend: tuple[Swatch, ...]
-) -> tuple[tuple[NodeMarker, ...], tuple[Swatch, ...]]:
-    """Return the dots with the hubs enlarged, and the legend that says so."""
+def _with_hubs(drawn: Picture, graph: Overlay) -> Picture:
+    """Return a picture with its hubs enlarged; a circle or a row has no room for it."""
+    if drawn.is_circular or drawn.layout in ID_LAYOUTS:
+        return drawn
     if len(graph) <= MAX_LARGE_NODES or not is_sparse(graph.size() // 2, len(graph)):
-        return dots, legend
-    hubs = find_hubs(undirected_links(graph).edges, len(graph))
-    dots = tuple(x._replace(size=HUB_SIZE) if x.name in hubs else x for x in dots)
-    return dots, (*legend, Swatch("large", FAILED_COLOR, "hub")) if hubs else legend
+        return drawn
+    if not (hubs := find_hubs(undirected_links(graph).edges, len(graph))):
+        return drawn
+    dots = (x._replace(size=HUB_SIZE) if x.name in hubs else x for x in drawn.dots)
+    legend = *drawn.legend, Swatch("large", FAILED_COLOR, "hub")
+    return drawn._replace(dots=tuple(dots), legend=legend)
 
 
 def _viewer_beside_route(scene: Scene | None, viewer: str | None) -> str | None:

@@ -165,8 +165,7 @@ def _draw(
     is_default = layout is None
     if is_default and not any(look.position for look in scene.looks.values()):
         layout = _usual_layout(overlay, graph, call)
-        has_partition = len(sides_of(graph, _notes_of(overlay))) > 1
-        if layout == "id-tree" and (has_partition or (call and call.story.forward)):
+        if layout == "id-tree" and _needs_room(overlay, graph, call):
             layout = layout_beside_figure(layout, graph)
             may_split = True
     if scene.looks or scene.holdings or scene.blocks:
@@ -181,9 +180,7 @@ def _draw(
         has_all_links=is_view or call is not None,
         **style,
     )
-    meters = (meter for meter in _attack_meters(overlay) if meter.share is not None)
-    meter_labels = (f"{meter.label.lower()} {meter.share:.0%}" for meter in meters)
-    drawn = drawn._replace(caption="; ".join([drawn.caption, *meter_labels]))
+    drawn = _with_meters(drawn, overlay)
     if call and call.story.forward:
         drawn = with_route(drawn, route_of(call.story, len(graph)))
     may_split |= has_free_positions(drawn.layout, is_default=is_default)
@@ -197,6 +194,19 @@ def _draw(
     shown._story = story
     shown._sentence = f"{story.sentence} {call.since}".strip()
     return shown
+
+
+def _needs_room(overlay: Any, graph: Any, call: Call | None) -> bool:
+    """Return whether there is a route or a partition, which a row cannot show."""
+    has_route = call is not None and bool(call.story.forward)
+    return has_route or len(sides_of(graph, _notes_of(overlay))) > 1
+
+
+def _with_meters(drawn: Picture, overlay: Any) -> Picture:
+    """Return a picture whose caption has the gauges of an attack's effect."""
+    meters = (meter for meter in _attack_meters(overlay) if meter.share is not None)
+    labels = (f"{meter.label.lower()} {meter.share:.0%}" for meter in meters)
+    return drawn._replace(caption="; ".join([drawn.caption, *labels]))
 
 
 def _usual_layout(
