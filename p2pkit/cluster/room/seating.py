@@ -320,7 +320,7 @@ class Seating:
                 run.history.begin(node.index, news.verb, news.args, reply, began_s)
             return reply
 
-        reply = run.start_for_user(start, node.index, news.verb)
+        reply = run.start_for_user(start, node.index, news.verb, arguments=news.args)
         reply.add_done_callback(partial(self._on_call_end, news))
 
     def _on_call_end(self, news: Requested, _: Future[Any]) -> None:

@@ -24,6 +24,7 @@ from tests.classroom.labs.solutions import COURSE
 from tests.classroom.labs.solved_classes import NODES, names_of, solved
 from tests.cluster.room.hall import hall_of
 from tests.scenes.generated_programs import Witness, disturb, load, seeds, told, truth
+from tests.scenes.stories import final_report
 
 pytestmark = [pytest.mark.sockets, pytest.mark.slow]
 
@@ -220,3 +221,14 @@ def test_a_guests_standing_timer_is_named_in_a_cost():
 
     assert before.notes == []
     assert after.notes[0].startswith("Not counted: messages of a guest's timer")
+
+
+def test_a_guests_rumor_is_told_by_its_text():
+    with hall_of(textbook.Rumor, 2) as hall:
+        ada, _ = hall.fill(textbook.Rumor, textbook.Rumor)
+        room = hall.room.wait_ready()
+        with room.frames():
+            ada.publish(b"no exam")
+            sentence = final_report(room).story.sentence
+
+    assert "“no exam” took" in sentence
