@@ -49,3 +49,24 @@ def test_islands_are_those_of_the_still_at_every_moment(visitor, protocol, optio
         view.at_s = None
         visitor.wait_for(".p2p-legend > :has(.p2p-mark-cross)", "dead")
         assert visitor.errors == []
+
+
+def test_a_partition_stops_only_the_messages_of_later_calls(visitor):
+    stopped = "stopped by the partition"
+    hubs = topologies.barabasi_albert(24, 2, seed=3)
+    with (
+        Cluster(Flooding, 24, carrier="virtual", seed=7, topology=hubs) as cluster,
+        watch(cluster.wait_ready(), where="browser", show=False) as view,
+    ):
+        cluster.kill(1)
+        cluster[0].search("song")
+        cluster.partition([range(0, 24, 2), range(1, 24, 2)])
+        visitor.open(view.url)
+        visitor.until("(view) => view.shores && view.player.route")
+        visitor.until("(view) => !view.player.isBusy")
+        visitor.wait_for(".p2p-caption", "cut")
+        assert stopped not in visitor.tab.inner_text(".p2p-legend")
+
+        cluster[2].search("song")
+        visitor.wait_for(".p2p-legend", stopped)
+        assert visitor.errors == []

@@ -45,9 +45,8 @@ def has_free_positions(layout: str | None, *, is_default: bool) -> bool:
 
 def sides_of(names: Collection[str], notes: Iterable[Note]) -> list[list[str]]:
     """Return the nodes of each side, under all ongoing partitions together."""
-    partitions = (note for note in notes if note.until_s is None and _splits(note))
     memberships: dict[str, list[tuple[int, int]]] = {}
-    for number, note in enumerate(partitions):
+    for number, note in enumerate(_partitions(notes)):
         for index, group in enumerate(note.groups):
             for name in group:
                 memberships.setdefault(name, []).append((number, index))
@@ -56,6 +55,11 @@ def sides_of(names: Collection[str], notes: Iterable[Note]) -> list[list[str]]:
         if name in names:
             sides.setdefault(tuple(groups), []).append(name)
     return list(sides.values())
+
+
+def _partitions(notes: Iterable[Note]) -> list[Note]:
+    """Return the notes of the ongoing partitions."""
+    return [note for note in notes if note.until_s is None and _splits(note)]
 
 
 def _splits(note: Note) -> bool:
@@ -105,8 +109,9 @@ def _even_steps(values: Sequence[float]) -> list[float]:
 
 def with_sides(picture: Picture, notes: Iterable[Note], *, may_move: bool) -> Picture:
     """Return a picture that shows the ongoing partitions, as islands if `may_move`."""
+    partitions = _partitions(notes)
     where = {dot.name: dot.place for dot in picture.dots}
-    if not (sides := sides_of(where, notes)):
+    if not (sides := sides_of(where, partitions)):
         return picture
     legend = list(picture.legend)
     colors: dict[str, str] = {}
@@ -130,7 +135,10 @@ def with_sides(picture: Picture, notes: Iterable[Note], *, may_move: bool) -> Pi
     groups = _with_cut_links(picture)
     if any(group.kind == CUT_LABEL for group in groups):
         legend.append(Swatch("dash", CUT_COLOR, CUT_LABEL))
-    path = tuple(_up_to_cut(line, picture, where) for line in picture.path)
+    path = tuple(
+        _up_to_cut(line, picture, where) if _was_stopped(line, partitions) else line
+        for line in picture.path
+    )
     if any(line.reach is not None for line in path):
         legend.append(Swatch("cross", CUT_COLOR, STOPPED_LABEL))
     return picture._replace(edge_groups=groups, legend=tuple(legend), path=path)
@@ -148,10 +156,15 @@ def _with_cut_links(picture: Picture) -> tuple[EdgeGroup, ...]:
     return tuple(group for group in groups if group.pairs)
 
 
+def _was_stopped(line: Line, partitions: Iterable[Note]) -> bool:
+    """Return whether a message was lost while a partition separated its ends."""
+    ends = line.source, line.target
+    earlier = (note for note in partitions if note.at_s <= line.at_s)
+    return line.dashed and len(sides_of(ends, earlier)) == len(ends)
+
+
 def _up_to_cut(line: Line, picture: Picture, where: dict[str, Position]) -> Line:
-    """Return a line that ends in the gap, or halfway, if the partition stopped it."""
-    if not (line.dashed and picture.is_cut(line.source, line.target)):
-        return line
+    """Return a line that ends in the gap, or else halfway."""
     if not picture.has_islands:
         return line._replace(reach=0.5)
     start, end = where[line.source][0], where[line.target][0]

@@ -113,7 +113,8 @@ class Line(NamedTuple):
     """One hop of a path, as drawn; by default its `label` is its number.
 
     One that `leads` to the result is green and lies on a band, and one that `recedes`
-    is faint. `reach` is the share of its way after which a partition stopped it.
+    is faint. `reach` is the share of its way after which a partition stopped it, and
+    `at_s` is when it began.
     """
 
     source: str
@@ -127,6 +128,7 @@ class Line(NamedTuple):
     leads: bool = False
     recedes: bool = False
     reach: float | None = None
+    at_s: float = 0.0
 
     @property
     def drawn_color(self) -> str:
@@ -867,7 +869,9 @@ def hop_lines(graph: Overlay, hops: Sequence[Hop]) -> tuple[Line, ...]:
         width = thin * (2.6 if hop.depth and _role_of(hop) == "useful" else 1.4)
         ends = (hop.source, hop.target)
         title = _hop_title(hop)
-        lines.append(Line(*ends, color, width, not hop.ok, hop.number, title))
+        is_lost = not hop.ok
+        line = Line(*ends, color, width, is_lost, hop.number, title, at_s=hop.at_s)
+        lines.append(line)
     return tuple(lines)
 
 

@@ -64,7 +64,8 @@ class Arrow(NamedTuple):
     number: int
     label: str
     leads: bool
-    recedes: bool
+    at_s: float
+    recedes: bool = False
 
 
 class Route(NamedTuple):
@@ -142,7 +143,9 @@ def _arrow(message: StoryMessage, is_numbered: bool) -> Arrow:
     has_label = (is_numbered or message.leads) and message.role != "lost"
     label = str(message.hop) if has_label else ""
     ends = message.source, message.target
-    return Arrow(*ends, message.role, message.number, label, message.leads, False)
+    return Arrow(
+        *ends, message.role, message.number, label, message.leads, message.at_s
+    )
 
 
 def _with_result_in_front(arrows: list[Arrow]) -> list[Arrow]:
@@ -201,6 +204,7 @@ def with_route(picture: Picture, route: Route) -> Picture:
             arrow.label,
             arrow.leads,
             arrow.recedes,
+            at_s=arrow.at_s,
         )
         for arrow in sorted(arrows, key=lambda arrow: (arrow.leads, arrow.number))
     ]

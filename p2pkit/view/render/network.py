@@ -243,7 +243,7 @@ def _scaled(place: Position) -> dict[str, float]:
 def _node_options(dot: NodeMarker, size: float) -> dict[str, Any]:
     if dot.is_ringed:
         dot = dot._replace(size=1.4 * dot.size, ring_width=5.0)
-    if dot.side_color:
+    elif dot.side_color:
         dot = dot._replace(ring=dot.side_color, ring_width=3.0)
     return {
         "id": dot.name,

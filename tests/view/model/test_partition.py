@@ -123,3 +123,27 @@ def test_hubs_are_larger_and_do_not_stand_on_a_circle():
     hubs = [dot for dot in dots if dot.size > 1]
     assert [dot.name for dot in hubs] == ["n00", "n01"]
     assert all(hypot(*dot.place) < 0.9 for dot in hubs)
+
+
+def test_a_partition_does_not_stop_the_messages_of_an_earlier_call():
+    with start(Flooding, HUBS) as cluster, watch(cluster, where="still") as view:
+        cluster.kill(1)
+        cluster[0].search("song")
+        cluster.partition([EVEN, ODD])
+        picture = view.still()
+
+    lost = [line for line in picture.picture.path if line.dashed]
+    assert any(picture.picture.is_cut(line.source, line.target) for line in lost)
+    assert [line.reach for line in lost] == [None] * len(lost)
+    assert "stopped by the partition" not in picture.svg()
+
+
+def test_the_caller_keeps_its_ring_in_a_page_of_a_partition():
+    with start(Flooding, HUBS) as cluster, watch(cluster, where="still") as view:
+        cluster[0].search("song")
+        whole = view.to_pyvis()
+        cluster.partition([EVEN, ODD])
+        split = view.to_pyvis()
+
+    assert split.get_node("n00")["color"] == whole.get_node("n00")["color"]
+    assert split.get_node("n02")["color"] != whole.get_node("n02")["color"]

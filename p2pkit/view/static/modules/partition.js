@@ -17,6 +17,11 @@ const turnOf = ([x, y]) => (Math.atan2(x, -y) / (2 * Math.PI) + 1) % 1;
 
 export const isCut = (sides, a, b) => sides.has(a) && sides.has(b) && sides.get(a) !== sides.get(b);
 
+function separates({ groups }, a, b) {
+  const [first, second] = [a, b].map((name) => groups.findIndex((names) => names.includes(name)));
+  return first >= 0 && second >= 0 && first !== second;
+}
+
 // The names on each side that has any of these nodes.
 function membersOf(sides, isThere) {
   const members = new Map();
@@ -82,8 +87,9 @@ export function shoresOf(islands, sides) {
 }
 
 // The share of its way after which a lost message ends; undefined if no partition stopped it.
-export function lostAt({ sides, shores, places }, { source, target, ok }) {
+export function lostAt({ scene, sides, shores, places }, { source, target, ok, at_s }) {
   if (ok || !isCut(sides, source, target)) return undefined;
+  if (!scene.faults().some((fault) => fault.at_s <= at_s && separates(fault, source, target))) return undefined;
   if (!shores || !places[source] || !places[target]) return 0.5;
   const [start] = places[source], [end] = places[target];
   return (shores.get(sides.get(source))[end > start ? 1 : 0] - start) / (end - start);

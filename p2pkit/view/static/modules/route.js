@@ -10,8 +10,8 @@ export class Route {
     Object.assign(this, { ends, named, legend, note, outsider });
     this.fills = Object.assign(Object.create(null), fills); // a node may be called "constructor"
     this.arrows = arrows
-      .map(([source, target, role, number, label, leads, recedes]) => (
-        { source, target, role: HOP_ROLES[role], ok: role !== "lost", number, label, leads, recedes }
+      .map(([source, target, role, number, label, leads, at_s, recedes]) => (
+        { source, target, role: HOP_ROLES[role], ok: role !== "lost", number, label, leads, at_s, recedes }
       ))
       .sort((a, b) => a.leads - b.leads || Boolean(b.role) - Boolean(a.role));
   }
