@@ -44,6 +44,9 @@ class NodeRecord:
         self.crash: Crashed | None = None  # set if a bug in its class killed it
         self.cause_of_death = ""  # a sentence, while it is dead
         self.has_failed = False  # whether that cause is a crash or a lost process
+        # In a room: the state to which it returns after a gap in its laptop's network.
+        # It is dead meanwhile, and any change of its state ends that.
+        self.away_state = ""
         # Set while its process is paused
         self.paused_snapshot: NodeSnapshot | None = None
 
@@ -55,6 +58,7 @@ class NodeRecord:
     @state.setter
     def state(self, state: str) -> None:
         self._state = state
+        self.away_state = ""
         if state != "dead":
             self.cause_of_death = ""
             self.has_failed = False

@@ -396,6 +396,9 @@ class ClusterRun:
 
     def kill(self, node: NodeRecord, note: str = "killed") -> None:
         """Crash a node, keeping what its `save` returns as its persistent state."""
+        if node.away_state:
+            node.mark_dead(f"{node.name} was killed")
+            return
         node.require("alive", "paused")
         if self.hosts.stays_stuck([node]):
             self._kill_stuck(node)

@@ -193,7 +193,7 @@ class Wipe(Crash):
 
 def _kill(run: ClusterRun, node: int, *, keep_state: bool) -> EndFault | None:
     record = run.record_of(node)
-    if record.state == "dead":
+    if record.state == "dead" and not record.away_state:
         return None
     run.kill(record)
     if not keep_state:

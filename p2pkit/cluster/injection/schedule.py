@@ -386,7 +386,7 @@ class ChurnRunner:
 
     def _apply(self, change: Change) -> None:
         record = self._run.record_of(change.node)
-        if change.what == KILL and record.state == "alive":
+        if change.what == KILL and "alive" in (record.state, record.away_state):
             self._run.kill(record)
             self.killed += 1
         elif change.what == ARRIVE and record.state == "dead":

@@ -60,7 +60,6 @@ class Seating:
         self._arrivals = queue.SimpleQueue[Arrived | None]()
         self._joining: Future[Any] | None = None  # the latest bootstrap
         self.former_names: dict[str, str] = {}
-        self._away: dict[str, str] = {}  # the state of a node before its gap, by name
         self._all_back = threading.Event()
         run.is_confined = True  # or a guest could have nodes send to local services
         classes = classes_of(run.task.protocol_class)
@@ -88,7 +87,8 @@ class Seating:
         """Keep nodes that the lecturer ends in this block from going on after a gap."""
         with self._lock:
             for node in nodes:
-                self._away.pop(node.name, None)
+                if node.away_state:
+                    self._run.kill(node)
             yield
 
     def refresh(self, name: str | None = None) -> None:
@@ -198,16 +198,18 @@ class Seating:
 
     def _suspend(self, node: NodeRecord) -> None:
         """Show a node as down, while its laptop keeps its state."""
-        self._away[node.name] = node.state
+        state = node.state
         self._run.kill(node, "disconnected")
+        node.mark_dead(f"The laptop of {node.name} is not connected")
+        node.away_state = state
 
     def _resume(self, node: NodeRecord) -> None:
         """Go on with a node whose laptop is back, unless the lecturer has ended it."""
         run = self._run
         if node.state != "dead":  # the laptop has noticed the gap first
             self._suspend(node)
-        state = self._away.pop(node.name, "dead")
-        if state == "dead":
+        state = node.away_state
+        if not state:
             self._command("halt", node.name)
             return
         is_first = all(run.by_name[name].state == "dead" for name in self.former_names)
@@ -216,7 +218,7 @@ class Seating:
         if is_first and is_ring(run):
             self._all_back.clear()
             _start_thread(self._repair_ring)
-        if not self._away:
+        if not any(other.away_state for other in run.records):
             self._all_back.set()
         if not node.joined:
             run.begin_join(node, run.rng)
@@ -278,7 +280,6 @@ class Seating:
 
     def _vacate(self, node: NodeRecord, reason: str) -> str:
         """Dismiss a node's student and kill it; return the name that it had before."""
-        self._away.pop(node.name, None)
         former_name = self.former_names.pop(node.name)
         self._command("release", node.name, reason, former_name, reason == _REPLACED)
         if node.state != "dead":
@@ -287,7 +288,6 @@ class Seating:
 
     def _restart(self, node: NodeRecord) -> None:
         run = self._run
-        self._away.pop(node.name, None)
         run.set_joined(node, False)
         self.publish()
         run.restart(node, keep_state=False)
