@@ -156,6 +156,7 @@ def test_the_lecturer_gets_a_students_result_as_it_is_or_an_error(hall):
     assert (ada.make("long"), ada.make("odd")) == (bytes(99_000), range(3))
 
 
+@pytest.mark.alone  # a snapshot waits only `server.REFRESH_S` for her report
 def test_an_explicit_read_of_her_state_is_current(hall, monkeypatch):
     monkeypatch.setattr(reporter, "REPORT_S", 3600)
     ada = hall.join("Ada", Counts)
