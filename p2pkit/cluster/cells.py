@@ -97,7 +97,7 @@ class ClusterTracker:
     def _roots(self) -> Iterator[Any]:
         """Yield the user's global variables, and the local ones of their threads."""
         space = self._shell.user_ns
-        yield from (v for k, v in list(space.items()) if not _HISTORY_NAME.fullmatch(k))
+        yield from user_variables(self._shell).values()
         frame: FrameType | None
         for thread, frame in sys._current_frames().items():
             while frame is not None and thread != threading.get_ident():
@@ -121,6 +121,12 @@ def _referents(value: Any) -> Iterable[Any]:
     if issubclass(kind, (FrameType, AbstractEventLoop)):
         return ()
     return gc.get_referents(value)
+
+
+def user_variables(shell: Any) -> dict[str, Any]:
+    """Return a notebook's global variables, without the results of its cells."""
+    variables = list(shell.user_ns.items())
+    return {name: obj for name, obj in variables if not _HISTORY_NAME.fullmatch(name)}
 
 
 _notebooks: dict[Any, ClusterTracker] = {}

@@ -200,11 +200,13 @@ class Guest(Closing):
         raise RequestTimeout(reason)
 
     def _find_predecessor(self) -> Guest | None:
-        """Return the guest that an earlier run of this cell has left in this room."""
-        earlier = [guest for guest in _guests.earlier() if guest._code == self._code]
+        """Return the guest of an earlier run of this cell whose seat it takes."""
         name = self._name.casefold()
-        namesakes = [guest for guest in earlier if guest._name.casefold() == name]
-        return next(iter(namesakes or earlier), None)
+        namesakes = [
+            guest for guest in _guests.earlier() if guest._name.casefold() == name
+        ]
+        candidates = namesakes + _guests.superseded()
+        return next((guest for guest in candidates if guest._code == self._code), None)
 
     def _give_up_seat(self) -> None:
         self._client.send(frames.Leave())

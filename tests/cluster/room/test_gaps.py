@@ -9,7 +9,7 @@ import pytest
 from IPython.core.interactiveshell import InteractiveShell
 from traitlets.config import Config
 
-from p2pkit import Guest, Room, check, textbook
+from p2pkit import Guest, Room, check, textbook, watch
 from p2pkit.cluster.room import client, frames, server, worker
 from p2pkit.core import (
     ClusterError,
@@ -175,6 +175,23 @@ def test_a_killed_node_does_not_come_back(hall, link, ada, is_during_gap):
     assert ada.read() == []
 
 
+def test_a_scheduled_kill_ends_a_node_that_is_away(hall, link, ada):
+    room = hall.room
+    record = room.run.by_name["Ada"]
+    cut(hall, link, ada)
+    hall.until(lambda: record.away_state)
+    with pytest.raises(ClusterError, match="laptop of Ada is not connected"):
+        room["Ada"].read()
+
+    room.at(0, "kill", "Ada")
+    hall.until(lambda: "killed" in record.cause_of_death)
+    link.mend()
+
+    with pytest.raises(ClusterError, match="dead"):
+        ada.read()
+    assert room["Ada"].state == "dead"
+
+
 def test_a_paused_node_comes_back_paused(hall, link, ada):
     hall.room.pause("Ada")
     cut(hall, link, ada)
@@ -293,6 +310,51 @@ def test_a_cell_may_make_several_guests_and_then_fewer(hall, shell):
 
         hall.until(lambda names=names: names_in(room) == names)
         hall.until(lambda: len(room.alive) == 2)
+
+
+@pytest.mark.parametrize(
+    "cell",
+    [
+        "guests.append(join({name!r}))",
+        "guests += [join({name!r})]",
+        "guest = join({name!r}); by_name[guest.name] = guest",
+        "{name} = join({name!r})",
+    ],
+)
+def test_a_guest_that_a_variable_still_holds_keeps_its_seat(hall, shell, cell):
+    shell.user_ns.update(join=hall.join, guests=[], by_name={})
+
+    for name in "Ada", "Ben":
+        shell.run_cell(cell.format(name=name), cell_id="add").raise_error()
+
+    assert names_in(hall.room) == ["Ada", "Ben"]
+    assert hall.room["Ada"].read() == []
+
+
+@pytest.mark.parametrize(
+    "cell",
+    [
+        "me = join({name!r})",
+        "join({name!r})",
+        "guests = []\nguests.append(join({name!r}))",
+    ],
+)
+def test_a_guest_that_only_a_view_holds_gives_up_its_seat(hall, shell, cell):
+    views = []
+
+    def join(name):
+        guest = hall.join(name)
+        views.append(stack.enter_context(watch(guest, where="still")))
+        return guest
+
+    shell.user_ns.update(join=join, views=views)
+    with ExitStack() as stack:
+        shell.run_cell(cell.format(name="Mai"), cell_id="join").raise_error()
+        hall.room.lock()
+
+        shell.run_cell(cell.format(name="Mia"), cell_id="join").raise_error()
+
+    assert names_in(hall.room) == ["Mia"]
 
 
 def test_the_lecturers_cell_replaces_its_room(shell):
