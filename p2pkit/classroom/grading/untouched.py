@@ -47,7 +47,9 @@ def is_untouched(data: bytes) -> bool:
         if mark is None:
             others.append(cell)
         elif mark.solution:
-            if mark.checksum != checksum_of(cell, mark):
+            trimmed = cell | {"source": cell["source"].rstrip()}  # Enter is no work
+            checksums = checksum_of(cell, mark), checksum_of(trimmed, mark)
+            if mark.checksum not in checksums:
                 return False
             exercises.append(cell)
     sizes = [len(cell["source"]) for cell in (*exercises, *others)]

@@ -49,6 +49,14 @@ def test_recognizes_each_handout_and_any_edit_of_an_exercise(path: Path) -> None
             assert not is_untouched(json.dumps({"cells": cells}).encode())
 
 
+def test_blank_lines_after_a_stub_are_no_work() -> None:
+    released = json.loads(handout())
+    for cell in released["cells"]:
+        cell["source"] = [*cell["source"], "\n    \n"]
+
+    assert is_untouched(json.dumps(released).encode())
+
+
 def test_only_an_answer_in_an_added_cell_is_work() -> None:
     assert is_untouched(handout("print(1)", "%time ?").encode("utf-8-sig"))
     assert not is_untouched(handout("class Pinger: ...").encode())
