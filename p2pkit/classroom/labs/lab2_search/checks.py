@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 import msgspec
 import networkx as nx
 
-from p2pkit.classroom.labs._advice import first_advice_only
+from p2pkit.classroom.labs._advice import advice_needs, first_advice_only
 from p2pkit.classroom.labs._repeatable import same_run
 from p2pkit.classroom.labs._runs import (
     also_visible,
@@ -238,6 +238,7 @@ def sends_hit(subject: Subject, case: Case) -> Verdict:
     "1.4", "A flood reaches all, for exactly 2E - n + 1 messages", points=8,
     kind="simulated", names=("Flood",), needs=("1.1", "1.2"), side=5,
 )  # fmt: skip
+@advice_needs(forwards_query)
 def flood_message_cost(subject: Subject, case: Case) -> Verdict:
     flood = subject.protocol("Flood", SPEC)
     findings = []
@@ -567,7 +568,7 @@ def ring_message_cost(subject: Subject, case: Case) -> Verdict:
             "it finds a title that exists",
             successes == runs,
             f"a hit in each of {runs} searches",
-            f"in {successes}",
+            f"a hit in {successes} of {runs} searches",
             "pass 1.1 to 2.1 first: they show where a query or a hit gets lost",
         ),
         Finding(
@@ -843,6 +844,7 @@ def walker_terminates(subject: Subject, case: Case) -> Verdict:
     "3.3", "Walkers meet as many libraries as random walkers do", points=5,
     kind="simulated", names=("Walkers",), needs=("3.1",), runs=25,
 )  # fmt: skip
+@advice_needs(walker_terminates)
 @also_visible("with 4 walkers of 12 steps", degree=5, walkers=4, steps=12, runs=4)
 def walker_coverage(subject: Subject, case: Case) -> Verdict:
     walkers = subject.protocol("Walkers", SPEC)
@@ -892,6 +894,7 @@ def _hopeless_search(case: Case, seed: int) -> Scenario:
     "3.4", "Walkers find it as often, for as many messages", points=10, kind="cost",
     names=("Walkers",), needs=("3.1", "3.2"), runs=25, holders=4,
 )  # fmt: skip
+@advice_needs(walker_terminates)
 @also_visible("with 4 walkers of 12 steps", degree=5, walkers=4, steps=12, runs=5)
 def walker_message_cost(subject: Subject, case: Case) -> Verdict:
     walkers = subject.protocol("Walkers", SPEC)
@@ -918,7 +921,7 @@ def walker_message_cost(subject: Subject, case: Case) -> Verdict:
             "walkers find it as often as random walkers do",
             successes >= least,
             f"in about {hits:.0f} of {runs} searches, and at least {least}",
-            f"in {successes}",
+            f"a hit in {successes} of {runs} searches",
             "does a walker look at the shelf wherever it comes?",
         ),
         Finding(
