@@ -12,12 +12,14 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from p2pkit.classroom.labs import lab3_chord
 from p2pkit.classroom.labs._advice import (
     advice_needs,
     first_advice_only,
 )
 from p2pkit.classroom.labs._repeatable import same_run
 from p2pkit.classroom.labs._runs import (
+    also_highest,
     also_visible,
     on_sockets,
     resized,
@@ -145,7 +147,7 @@ def tests_interval(subject: Subject, case: Case) -> Verdict:
     kind="one peer", names=("handed_over", "within"),
 )  # fmt: skip
 @advice_needs(tests_interval)
-@also_visible("with 24 bits", bits=24)
+@also_highest("with 24 bits", lab3_chord)
 def hands_over_keys(subject: Subject, case: Case) -> Verdict:
     bits = case["bits"]
     rng = seeded(case.seed, "keys")
@@ -368,7 +370,7 @@ def routes_find(subject: Subject, case: Case) -> Verdict:
     kind="one peer", names=RING_DEPS, needs=("2.1",),
 )  # fmt: skip
 @advice_needs(tests_interval)
-@also_visible("with 24 bits", bits=24)
+@also_highest("with 24 bits", lab3_chord)
 def stabilizes(subject: Subject, case: Case) -> Verdict:
     ring = subject.protocol("Ring", wire.SPEC)
     findings: list[Finding] = []
@@ -426,7 +428,8 @@ def stabilizes(subject: Subject, case: Case) -> Verdict:
     kind="one peer", names=FINGERED_DEPS, needs=("2.1",),
 )  # fmt: skip
 @advice_needs(stabilizes)
-@also_visible("with 24 bits", bits=24)
+@also_highest("with 24 bits", lab3_chord)
+@also_visible("with 13 bits", bits=13)
 def routes_by_fingers(subject: Subject, case: Case) -> Verdict:
     fingered = subject.protocol("Fingered", wire.SPEC)
     findings: list[Finding] = []
@@ -1114,7 +1117,7 @@ def survives_crashes(subject: Subject, case: Case) -> Verdict:
     return verdict_on(last, essential(findings, 0), ring_overlay(last))
 
 
-@also_visible("with 24 bits and 5 successors", bits=24, successors=5)
+@also_highest("with 24 bits and 5 successors", lab3_chord)
 def _check_list_rules(subject: Subject, case: Case) -> Verdict:
     lasting = subject.protocol("Lasting", wire.SPEC)
     rules = (

@@ -5,13 +5,19 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, NamedTuple
 
+from p2pkit.classroom.labs import lab7_sybil_eclipse
 from p2pkit.classroom.labs._advice import (
     SOCKETS_ADVICE,
     advice_needs,
     first_advice_only,
 )
 from p2pkit.classroom.labs._repeatable import same_contents, same_run
-from p2pkit.classroom.labs._runs import also_visible, on_sockets, verdict_on
+from p2pkit.classroom.labs._runs import (
+    also_highest,
+    also_visible,
+    on_sockets,
+    verdict_on,
+)
 from p2pkit.classroom.labs.check import (
     Case,
     as_number,
@@ -110,7 +116,7 @@ networks); N would be off by far more."""
     "1.1", "`grind` keeps the key pairs whose ids are nearest to the key", points=4,
     kind="one peer", names=("grind",), key_pairs=TRIES,
 )  # fmt: skip
-@also_visible("with 10 tries for 10 slots", key_pairs=10, slots=10)
+@also_highest("with 10 tries for 10 slots", lab7_sybil_eclipse, key_pairs=10)
 def grinds_ids(subject: Subject, case: Case) -> Verdict:
     key = seeded(case.seed, "key").getrandbits(ID_BITS)
     slots = case["slots"]
