@@ -123,9 +123,15 @@ def _before(cell: Cell) -> dict[str, Verdict]:
 def _after(cell: Cell, disturbance: str, excused: Container[str]) -> dict[str, Verdict]:
     """Check what the overlay delivers after the disturbance, and then what it costs."""
     contract = cell.contract
+    deadline_s = cell.cluster.now() + contract.within_s
     verdicts = cell.judge_within(contract.within_s, excused)
     if contract.holds is not None:
         verdicts["copies"] = cell.judge_copies()
+        # On sockets the other claims may hold early, before the copies are repaired.
+        may_repair = "copies" not in excused
+        while may_repair and not verdicts["copies"] and cell.cluster.now() < deadline_s:
+            cell.cluster.advance(1.0)
+            verdicts["copies"] = cell.judge_copies()
     if contract.max_idle_ratio is not None and cell.cluster.run.is_virtual:
         verdicts["idle"] = cell.judge_idle_traffic(contract.max_idle_ratio)
     if disturbance == "long-links" and contract.write is not None:

@@ -384,6 +384,38 @@ def test_keeps_the_contract_on_sockets(row, cell):
     require_contract(row, cell, nodes=6, carrier="real")
 
 
+class LateMirror(Mirror):
+    """Reports its copies only once it has run for `expire_s`."""
+
+    def __init__(self, ctx, config):
+        super().__init__(ctx, config)
+        self.settled_s = ctx.now() + config.expire_s
+
+    def stores(self):
+        return self.ctx.now() >= self.settled_s
+
+
+def stores(node, *_):
+    return (yield node.stores())
+
+
+@pytest.mark.slow
+@pytest.mark.sockets
+@pytest.mark.parametrize(("repair_s", "within_s"), [(3.0, 30.0), (5000.0, 2.0)])
+def test_on_sockets_the_copies_have_the_whole_time_to_recover(repair_s, within_s):
+    contract = replace(
+        CONTRACT,
+        keeps_writes=False,
+        holds=stores,
+        copies=6,
+        within_s=within_s,
+        options={"expire_s": repair_s},
+    )
+    verdict = run(variant(LateMirror, contract), "restart-all", carrier="real")
+    assert bool(verdict) == (repair_s < within_s), verdict
+    assert verdict or verdict.claim == CLAIMS["copies"]
+
+
 def returns_a_call(node, *_):
     yield 0.1
     return node.inspect()
