@@ -11,16 +11,18 @@ BIN := $(VENV)/bin
 PIP_INSTALL := $(BIN)/python -m pip -qq --disable-pip-version-check install --no-compile -c constraints.txt
 SITE := $(BIN)/python -c 'import sysconfig; print(sysconfig.get_path("purelib"))'
 COMPILE := $(BIN)/python -m compileall -qq -j 0 -x 'site-packages/.*/tests/'
+# Each stage ends with its slowest tests and files.
+PYTEST := $(BIN)/pytest --durations=5
 # deno.json lists the files to check. The variable turns off Deno's online update check.
 DENO := DENO_NO_UPDATE_CHECK=1 $(BIN)/deno
 
 # Without cached bytecode, every host process would recompile every module.
 unexport PYTHONDONTWRITEBYTECODE
 
-# Markers select the tests, so a new test without any runs in `make test`.
+# Markers select the tests, so a new test of the kit without any runs in `make test`.
 USUAL := not (thorough or installs or site)
-FAST := not slow and $(USUAL)
-SLOW := slow and $(USUAL)
+FAST := (essential or not (slow or addon)) and $(USUAL)
+SLOW := not essential and (slow or addon) and $(USUAL)
 # Every test is marked `alone`, or belongs to exactly one of these three groups.
 COMPUTING := not (sockets or browser or alone)
 WAITING := sockets and not (browser or alone)
@@ -30,9 +32,9 @@ BROWSING := browser and not alone
 # browsers get one core each. Tests of processes and sockets mostly wait, so three files
 # run at a time.
 define run_tests
-$(BIN)/pytest -m "$(1) and $(COMPUTING)" -n 2 --dist worksteal $(2)
-$(BIN)/pytest -m "$(1) and $(WAITING)" -n 3 --dist loadfile
-$(BIN)/pytest -m "$(1) and $(BROWSING)" -n 2 --dist loadfile
+$(PYTEST) -m "$(1) and $(COMPUTING)" -n 2 --dist worksteal $(2)
+$(PYTEST) -m "$(1) and $(WAITING)" -n 3 --dist loadfile
+$(PYTEST) -m "$(1) and $(BROWSING)" -n 2 --dist loadfile
 endef
 
 SMOKE_TESTS := $(addprefix tests/,core faults sim docs/test_examples.py)
@@ -109,27 +111,27 @@ lab: $(VENV)/.student
 
 test: style
 	$(call run_tests,$(FAST),$(WITH_LECTURES))
-	$(BIN)/pytest $(NBVAL) $(FIRST_LAB)
+	$(PYTEST) $(NBVAL) $(FIRST_LAB)
 
 # Only what `make test` leaves out: `make test test-all` runs everything once.
 test-all: env
 	$(MAKE) --no-print-directory -j 2 nbgrader types
 	$(call run_tests,$(SLOW),--timeout=300)
-	$(BIN)/pytest -m "alone and $(USUAL)"
+	$(PYTEST) -m "alone and $(USUAL)"
 	$(MAKE) --no-print-directory course
 
 # Lectures often wait for real clusters, so three run at a time.
 course: env
-	$(BIN)/pytest -m "$(SLOW)" -n 3 --dist worksteal $(LECTURE_TESTS)
-	$(BIN)/pytest $(NBVAL) -n 3 --dist loadfile $(filter-out $(FIRST_LAB),$(LABS))
+	$(PYTEST) -m "$(SLOW)" -n 3 --dist worksteal $(LECTURE_TESTS)
+	$(PYTEST) $(NBVAL) -n 3 --dist loadfile $(filter-out $(FIRST_LAB),$(LABS))
 
 thorough: nbgrader $(VENV)/.raft
-	$(BIN)/pytest -m "hypothesis and not thorough" --hypothesis-profile=many -n 2
-	$(BIN)/pytest -m "thorough and not installs and $(COMPUTING)" -n 2 --dist worksteal
-	$(BIN)/pytest -m "thorough and not installs and (sockets or browser or alone)"
-	$(BIN)/pytest -m "thorough and installs" tests/package/test_versions.py
-	$(BIN)/pytest -m thorough -n 3 --dist worksteal $(LECTURE_TESTS)
-	$(BIN)/pytest $(NBVAL) -n 3 --dist loadfile $(SOLVED_LABS)
+	$(PYTEST) -m "hypothesis and not thorough" --hypothesis-profile=many -n 2
+	$(PYTEST) -m "thorough and not installs and $(COMPUTING)" -n 2 --dist worksteal
+	$(PYTEST) -m "thorough and not installs and (sockets or browser or alone)"
+	$(PYTEST) -m "thorough and installs" tests/package/test_versions.py
+	$(PYTEST) -m thorough -n 3 --dist worksteal $(LECTURE_TESTS)
+	$(PYTEST) $(NBVAL) -n 3 --dist loadfile $(SOLVED_LABS)
 	$(MAKE) --no-print-directory windows-test
 
 nbgrader: $(VENV)/.nbgrader
@@ -139,21 +141,21 @@ image:
 
 # All lectures inside the container: make docker-test ARGS="-m installs"
 docker-test: env image
-	$(BIN)/pytest -m "installs and not thorough" -rP tests/docker $(ARGS)
+	$(PYTEST) -m "installs and not thorough" -rP tests/docker $(ARGS)
 
 # Installs the wheel into an empty environment, so it needs the package index.
 wheel-test: env
-	$(BIN)/pytest -m "installs and not thorough" tests/package
+	$(PYTEST) -m "installs and not thorough" tests/package
 
 # Needs the package index too, and the programs that tests/package/wine.py names.
 windows-test: env
-	$(BIN)/pytest -m installs -rP tests/package/test_windows.py
+	$(PYTEST) -m installs -rP tests/package/test_windows.py
 
 smoke: env
 	$(BIN)/pytest -q -m "$(FAST)" -n 2 $(SMOKE_TESTS)
 
 quick: env
-	$(BIN)/pytest -m "$(FAST) and $(COMPUTING)" -n 2 --dist worksteal
+	$(PYTEST) -m "$(FAST) and $(COMPUTING)" -n 2 --dist worksteal
 
 lint: style types conventions
 
@@ -185,10 +187,10 @@ notebooks: env
 		--ClearMetadataPreprocessor.preserve_nb_metadata_mask="{('language_info', 'name'), 'kernelspec'}" \
 		$(NOTEBOOKS)
 	$(BIN)/python -m docs.pictures
-	$(BIN)/pytest -n 2 --dist worksteal $(LECTURE_TESTS)
+	$(PYTEST) -n 2 --dist worksteal $(LECTURE_TESTS)
 
 browser: env
-	$(BIN)/pytest -m "browser and $(USUAL)"
+	$(PYTEST) -m "browser and $(USUAL)"
 
 # Reuses the lectures that `make test` and `make course` have executed.
 docs-build: $(VENV)/.docs
@@ -197,14 +199,14 @@ docs-build: $(VENV)/.docs
 	NO_MKDOCS_2_WARNING=1 $(BIN)/mkdocs build --strict
 
 docs: docs-build
-	$(BIN)/pytest -m site tests/site
+	$(PYTEST) -m site tests/site
 
 # Needs npm, but not the lectures.
 playground: env
 	$(BIN)/python -m docs.book.playground
 
 playground-test: playground
-	$(BIN)/pytest -m site tests/site/test_playground.py
+	$(PYTEST) -m site tests/site/test_playground.py
 
 bench: $(VENV)/.bench
 	$(BIN)/python -m benchmarks $(ARGS)

@@ -20,6 +20,7 @@ pytest_plugins = [
     "tests.support.processors",
     "tests.support.recorders",
     "tests.support.selection",
+    "tests.support.slowest_files",
     "tests.support.strict_log",
 ]
 

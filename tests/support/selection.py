@@ -1,4 +1,4 @@
-"""Shorten test collection, which every worker of every stage repeats.
+"""Mark the add-ons' tests, and shorten the collection that every worker repeats.
 
 The text of a file tells which markers its tests may have, so a file in which ``-m``
 cannot select anything is not imported.
@@ -21,10 +21,21 @@ PACKAGE = TESTS.with_name("p2pkit")
 SIGNS = {
     "alone": r"mark\.alone",
     "browser": r"mark\.browser",
+    "essential": r"\bessential\b",
     "slow": r"\bslow\b",
     "sockets": r"mark\.sockets|SERVER_MARKS",
 }
 OPERATORS = {"and", "or", "not"}
+
+ADDON_FOLDERS = {"aio", "classroom", "harness", "systems", "site"}
+"""The folders, in the package and here, whose tests get the marker ``addon``."""
+
+
+@cache
+def is_addon(path: Path) -> bool:
+    """Return whether a file belongs to an add-on or to its tests."""
+    folders = (top / name for top in (TESTS, PACKAGE) for name in ADDON_FOLDERS)
+    return any(path.is_relative_to(folder) for folder in folders)
 
 
 @cache
@@ -37,10 +48,11 @@ def absent_markers(path: Path) -> frozenset[str]:
 
 
 @cache
-def can_match(expression: str, absent: frozenset[str]) -> bool:
+def can_match(expression: str, absent: frozenset[str], addon: bool) -> bool:
     """Return whether a test without the `absent` markers can match the expression."""
     names = set(re.findall(r"\w+", expression)) - OPERATORS
-    choices = [[False] if name in absent else [False, True] for name in names]
+    known = {name: [False] for name in absent} | {"addon": [addon]}
+    choices = [known.get(name, [False, True]) for name in names]
     tests = (dict(zip(names, values, strict=True)) for values in product(*choices))
     try:
         return any(eval(expression, {}, markers) for markers in tests)
@@ -66,7 +78,8 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
     if not may_have_tests(collection_path, config):
         return True
     absent = absent_markers(collection_path)
-    return None if can_match(config.option.markexpr, absent) else True
+    addon = is_addon(collection_path)
+    return None if can_match(config.option.markexpr, absent, addon) else True
 
 
 @pytest.hookimpl(wrapper=True)
@@ -93,6 +106,8 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     for item in items:
         if item.path.suffix == ".py":
             require_visible_markers(item)
+        if is_addon(item.path):
+            item.add_marker(pytest.mark.addon)
 
 
 def require_visible_markers(item: pytest.Item) -> None:

@@ -1,10 +1,15 @@
-"""Marks for the tests and parameters that `make test` leaves to other targets."""
+"""Marks that assign tests and parameters to the targets of the Makefile."""
 
 from typing import Any
 
 import pytest
 
 thorough = pytest.mark.thorough
+
+
+def essential(*values: Any) -> Any:
+    """Return test parameters that `make test` runs, even if slow or of an add-on."""
+    return pytest.param(*values, marks=pytest.mark.essential)
 
 
 def slow(*values: Any) -> Any:
