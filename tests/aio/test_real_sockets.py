@@ -13,6 +13,7 @@ pytestmark = pytest.mark.sockets
 
 @pytest.mark.slow
 @pytest.mark.parametrize("addresses", ["own", "shared"])
+@pytest.mark.essential
 def test_a_stream_works_between_processes(addresses: Any) -> None:
     options = {"processes": 2, "addresses": addresses, "progress": "none"}
     with Cluster(Script, 2, **options) as cluster:

@@ -85,6 +85,7 @@ def test_restarted_attacker_keeps_its_id_and_role(carrier: str) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.essential
 def test_locally_defined_class_can_be_an_attacker(carrier: str) -> None:
     class Mute(Eclipse):
         """An attacker that never replies."""

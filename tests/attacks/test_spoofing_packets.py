@@ -72,6 +72,7 @@ def cluster(testbed):
 
 
 @pytest.mark.slow
+@pytest.mark.essential
 def test_a_capture_shows_the_spoofed_packet_and_the_reply_to_the_victim(
     testbed, cluster
 ):

@@ -147,6 +147,7 @@ def test_restart_restores_saved_state_only_with_keep_state(
     assert cluster[4].ping(cluster[3].address) >= 0
 
 
+@pytest.mark.essential
 def test_kill_stop_and_restart_accept_several_nodes(cluster: Cluster) -> None:
     cluster.kill([1, 2])
     cluster.stop(range(3, 5))

@@ -35,6 +35,7 @@ def test_the_sizes_of_the_layers_are_fair_roundings():
 
 @pytest.mark.slow
 @pytest.mark.sockets
+@pytest.mark.essential
 def test_the_examples_run_one_after_the_other(tmp_path, monkeypatch):
     readme = (tree.ROOT / "README.md").read_text("utf-8")
     program = "".join(re.findall(r"```python\n(.*?)```", readme, re.S))

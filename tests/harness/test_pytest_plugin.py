@@ -48,6 +48,7 @@ def test_processes(real_cluster):
 
 
 @pytest.mark.slow
+@pytest.mark.essential
 def test_plugin_runs_a_users_test_file(pytester, monkeypatch):
     file = pytester.makepyfile(test_teller=USER_TEST_SOURCE)
 

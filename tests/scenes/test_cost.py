@@ -78,6 +78,7 @@ def tshark_bytes(cost):
 
 
 @needs_tshark
+@pytest.mark.essential
 def test_keeps_all_that_a_loop_of_calls_caused_and_no_maintenance(tmp_path):
     path = tmp_path / "rally.pcapng"
     with started(Rally, addresses="shared") as cluster:
@@ -95,6 +96,7 @@ def test_keeps_all_that_a_loop_of_calls_caused_and_no_maintenance(tmp_path):
     assert sum(bar.get_width() for bar in axes.patches) == tshark_bytes(cost)
 
 
+@pytest.mark.essential
 def test_agrees_with_the_picture_of_a_rumor():
     with started(Rumor, 8) as cluster:
         with measure_cost(cluster.wait_ready(), source="tap") as cost:

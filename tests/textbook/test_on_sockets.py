@@ -53,6 +53,7 @@ def start(protocol):
 
 
 @pytest.mark.parametrize("file", USES)
+@pytest.mark.essential
 def test_runs_in_two_processes_and_its_capture_names_every_message(file, tmp_path):
     use, types, _ = USES[file]
     with start(registered(file)) as cluster:

@@ -149,6 +149,7 @@ def test_the_overlay_stays_live_beside_the_figure(visitor, width, is_stacked):
         assert visitor.errors == []
 
 
+@pytest.mark.essential
 def test_a_call_on_sockets_is_drawn_and_can_be_handled_after_close(visitor):
     tab = visitor.tab
     tab.set_viewport_size({"width": 940, "height": 510})  # a cell on a small laptop

@@ -99,6 +99,7 @@ def test_a_view_that_is_hidden_within_one_frame_is_drawn_afterward(visitor, smal
         visitor.until(f"view => ({PIXELS_AT})(view, 'n03') > 20")
 
 
+@pytest.mark.essential
 def test_a_killed_node_turns_gray_on_the_canvas(visitor, small):
     with watch(small, layout="circle", where="browser", show=False) as view:
         visitor.open(view.url)

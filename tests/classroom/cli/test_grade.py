@@ -214,6 +214,7 @@ def test_interrupted_batch_reports_its_progress(tmp_path: Path) -> None:
 
 @pytest.mark.slow
 @needs_sandbox
+@pytest.mark.essential
 def test_exported_grades_use_the_platforms_columns(tmp_path: Path) -> None:
     place = (
         tmp_path / "in" / "Zoë Müller_7001_assignsubmission_file" / "lab0_wire.ipynb"

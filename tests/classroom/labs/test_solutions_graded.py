@@ -24,7 +24,7 @@ pytestmark = [pytest.mark.usefixtures("one_processor"), STRICT_LOG]
 
 
 GRADED_IN_CI = {
-    "lab0_wire": (),
+    "lab0_wire": pytest.mark.essential,
     "lab2_search": pytest.mark.slow,
     "lab6_bandwidth": pytest.mark.slow,
 }

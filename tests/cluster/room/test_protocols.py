@@ -46,6 +46,7 @@ def with_callbacks(slug):
 @pytest.mark.parametrize(
     "kind", [textbook.Kademlia, textbook.Chord, protocols.Kademlia]
 )
+@pytest.mark.essential
 def test_every_guest_finds_every_guests_value(kind, monkeypatch):
     copy = pasted(kind, monkeypatch) if "textbook" in kind.__module__ else kind
     with hall_of(kind, 8) as hall:
@@ -84,6 +85,7 @@ def test_a_long_bootstrap_reaches_the_trace_without_a_warning(caplog):
         assert "too large" not in caplog.text
 
 
+@pytest.mark.essential
 def test_a_rumor_reaches_all_and_its_events_reach_the_trace(monkeypatch):
     copy = pasted(textbook.Rumor, monkeypatch)
     with hall_of(textbook.Rumor, 6, k=30, round_s=0.05) as hall:

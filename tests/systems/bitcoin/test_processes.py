@@ -33,6 +33,7 @@ def start():
         child.communicate()
 
 
+@pytest.mark.essential
 def test_calls_mine_and_pay_and_a_new_miner_extends_the_chain(start, capsys):
     there, bob = next(start())["listen"], Wallet("bob").address
 

@@ -26,6 +26,7 @@ def swarm(cluster: Cluster, content: bytes) -> list[bytes]:
     return cluster.call_many(calls, in_flight=len(calls))
 
 
+@pytest.mark.essential
 def test_processes_share_a_file_and_the_seeder_sends_only_a_part_of_it() -> None:
     with Cluster(BitTorrent, 8, processes=4, seed=7, progress="none") as cluster:
         cluster.wait_ready()

@@ -22,6 +22,7 @@ pytestmark = [pytest.mark.sockets, pytest.mark.timeout(400)]
 needs_boinc = pytest.mark.skipif(not shutil.which("boinc"), reason="no boinc-client")
 
 
+@pytest.mark.essential
 def test_map_keeps_order_and_survives_a_job_that_kills_python():
     def job(x):
         os.write(1, b"what a job prints is no part of its result")

@@ -132,6 +132,7 @@ def test_two_files_come_from_one_source():
     assert [net.run(one) for one in both] == [DATA, DATA[::-1]]
 
 
+@pytest.mark.essential
 def test_peers_that_dial_each_other_at_once_keep_their_queue_positions():
     net = Net(max_upload=1000.0, slots=1)
     peers = [net.peer() for _ in range(4)]

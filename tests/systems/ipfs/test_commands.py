@@ -66,6 +66,7 @@ def get(what, into: Path, *peers: str):
 
 
 @pytest.mark.slow
+@pytest.mark.essential
 def test_get_fetches_once_and_overwrites_nothing(node, tmp_path) -> None:
     first, again = (get(ROOT, tmp_path, node["multiaddress"]) for _ in range(2))
 

@@ -94,6 +94,7 @@ def test_a_relay_forwards_only_within_its_directory_and_its_confinement(
         outside.recv(2048)
 
 
+@pytest.mark.essential
 def test_dandelion_rumor_reaches_all_nodes_after_its_stem_phase():
     with Cluster(Dandelion, 6, 2, seed=7, delay_s=0.01) as cluster:
         rumor = cluster[0].publish(b"news")

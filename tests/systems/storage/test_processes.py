@@ -85,6 +85,7 @@ def call(address, settings, verb, *args):
 
 
 @pytest.mark.slow
+@pytest.mark.essential
 def test_node_persists_client_writes_in_its_state_folder(tmp_path, capsys):
     with node("127.0.0.1:0", tmp_path) as address:
         call(address, SINGLE_REPLICA, "put", "k", "kept")

@@ -101,6 +101,7 @@ def test_tampering_peer_is_reported_and_playback_is_intact(way, lie):
 
 
 @both_modes
+@pytest.mark.essential
 def test_free_rider_does_not_stall_playback(way):
     crowd, source, played = audience(way=way)
     crowd.nodes[1].protocol.spreading.uplink.send = lambda *_: None

@@ -38,6 +38,7 @@ def reported_liars(crowd):
     return [i for i, one in enumerate(crowd.nodes) if one.me.address in liars]
 
 
+@pytest.mark.essential
 def test_majority_content_wins_and_the_dissenter_is_reported():
     crowd = fleet(BAD, GOOD, GOOD, others=17)
 
