@@ -11,8 +11,7 @@ import signal
 import subprocess
 import sys
 import tempfile
-from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
 from typing import NoReturn, Self
@@ -68,15 +67,6 @@ class Rack:
                 "1",
                 "--no-nanny",
             )
-
-    @contextmanager
-    def unplugged(self, machine: int) -> Iterator[None]:
-        """Disconnect a machine from the bridge inside the ``with`` block."""
-        run_ip(f"link set cable{machine} nomaster")
-        try:
-            yield
-        finally:
-            run_ip(f"link set cable{machine} master switch")
 
     def _build(self) -> None:
         if not namespaces.is_in_private_network():

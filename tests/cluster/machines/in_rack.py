@@ -8,6 +8,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -18,6 +19,7 @@ import pytest
 from p2pkit import Cluster, DaskLauncher
 from p2pkit.cluster.machines import agent
 from p2pkit.cluster.machines.rack import SCHEDULER, SWITCH_IP, Rack
+from p2pkit.cluster.processes.namespaces import run_ip
 from p2pkit.core import CaptureError, ClusterError, ControlLost, SpawnFailed
 from p2pkit.protocols import HyParView, Kademlia
 from tests.support.leaks import descendants, gone, until
@@ -58,6 +60,16 @@ def nothing_is_left(rack: Rack) -> Iterator[None]:
 
 def launcher(**options: Any) -> DaskLauncher:
     return DaskLauncher(SCHEDULER, **{"workers": 2, "timeout_s": 60} | options)
+
+
+@contextmanager
+def unplugged(machine: int) -> Iterator[None]:
+    """Disconnect a machine from the rack's bridge inside the ``with`` block."""
+    run_ip(f"link set cable{machine} nomaster")
+    try:
+        yield
+    finally:
+        run_ip(f"link set cable{machine} master switch")
 
 
 def test_nodes_bind_only_their_machines_address_and_connect(rack: Rack) -> None:
@@ -138,14 +150,14 @@ def test_nodes_of_a_killed_worker_are_dead_until_it_is_replaced(rack: Rack) -> N
 def test_slow_machine_is_tolerated_and_silent_machine_times_out(rack: Rack) -> None:
     with Cluster(Pinger, nodes=4, launcher=launcher(silence_s=60)) as cluster:
         theirs = descendants(rack.workers[1].pid)
-        with rack.unplugged(1):
+        with unplugged(1):
             late = cluster.run.call(1, "note", ("late",), {})
             cluster.advance(0.5)
             assert not late.done()
         assert late.result(30) == 1
 
         cluster.run.fleet.silence_s = 3
-        with rack.unplugged(1), pytest.raises(ControlLost, match="silent for 3 s"):
+        with unplugged(1), pytest.raises(ControlLost, match="silent for 3 s"):
             cluster[1].note("never")
 
         until(lambda: gone(theirs), 60)
