@@ -9,7 +9,7 @@ from tests.support.leaks import descendants, gone, until
 
 pytestmark = [pytest.mark.sockets, pytest.mark.slow]
 
-START, PUT, GET, *_ = (cell.source for cell in cells(LECTURES[0], "code"))
+START, PUT, PICK, GET, *_ = (cell.source for cell in cells(LECTURES[0], "code"))
 
 LAPTOP = {"width": 1366, "height": 650}
 """What a browser leaves of a screen of 1366 x 768."""
@@ -30,12 +30,13 @@ STILL_CAPTIONS = """() => [...document.querySelectorAll(".p2pkit-still img")].ma
 @pytest.mark.browser
 def test_each_picture_is_in_sight_after_shift_enter(browser, tmp_path):
     with Lab(tmp_path) as lab, browser.new_page(viewport=LAPTOP) as tab:
-        lab.write("tour.ipynb", START, PUT, GET, "")
+        lab.write("tour.ipynb", START, PUT, PICK, GET, "")
         Notebook(lab, tab, "tour.ipynb").open()
         tab.locator(".jp-Cell .jp-InputPrompt").first.click()
 
-        for text in ("32 nodes", "put reached", "get reached"):
-            tab.keyboard.press("Shift+Enter")
+        for text, presses in (("32 nodes", 1), ("put reached", 1), ("get reached", 2)):
+            for _ in range(presses):
+                tab.keyboard.press("Shift+Enter")
             assert tab.wait_for_function(
                 IS_IN_SIGHT, arg=text, polling=200, timeout=START_MS
             )
