@@ -14,7 +14,10 @@ from p2pkit.cli.app import app
 from tests.docs.surface import COMMAND, find, public_names
 
 MARK = re.compile(r"<!-- reference: (.*?) -->")
-"""A page marker that lists the modules whose public names the page describes."""
+"""A page marker that lists the modules whose public names the page describes.
+
+The text after it is for readers of a clone: on the site, the names take its place.
+"""
 
 
 def described() -> list[tuple[str, str]]:
@@ -51,7 +54,10 @@ def filled(pages: Mapping[str, str]) -> dict[str, str]:
             raise LookupError(reason)
         lines = [f"## {module}", *(f"::: {module}.{name}" for _, name in names)]
         sections[prefixes[max(fitting, key=len)]] += lines
-    return {page: "\n\n".join([text, *sections[page]]) for page, text in pages.items()}
+    return {
+        page: "\n\n".join([MARK.split(text)[0], *sections[page]])
+        for page, text in pages.items()
+    }
 
 
 def command_line(command: Any = None, name: str = "p2pkit") -> Iterator[str]:
