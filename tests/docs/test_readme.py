@@ -9,7 +9,7 @@ import pytest
 from tests.repository import tree
 
 TEXT = " ".join((tree.ROOT / "README.md").read_text("utf-8").split())
-LISTINGS = [tree.ROOT / one for one in re.findall(r"p2pkit/textbook/\w+\.py", TEXT)]
+LISTINGS = {tree.ROOT / one for one in re.findall(r"p2pkit/textbook/\w+\.py", TEXT)}
 
 
 def lines_of(files):
@@ -17,20 +17,25 @@ def lines_of(files):
 
 
 def test_the_size_of_the_listings_is_a_fair_rounding():
-    (stated,) = re.findall(r"five listings have about (\d+) lines", TEXT)
+    (stated,) = re.findall(r"textbook listings have about (\d+) lines", TEXT)
 
     assert int(stated) == pytest.approx(lines_of(LISTINGS), rel=0.1)
 
 
-def test_the_sizes_of_the_layers_are_fair_roundings():
-    page = (tree.ROOT / "docs/architecture.md").read_text("utf-8")
-    rows = re.findall(r"\| (?:kit|add-on) \| (.*?) \| (.*?) \|", page)
+@pytest.mark.parametrize("page", ["README.md", "docs/architecture.md"])
+def test_the_table_of_parts_has_every_package_and_fair_roundings(page):
+    text = (tree.ROOT / page).read_text("utf-8")
+    packages = [path.parent.name for path in tree.PACKAGE.glob("*/__init__.py")]
+    listed = []
 
-    assert rows
-    for packages, stated in rows:
-        folders = [tree.PACKAGE / name for name in re.findall(r"\w+", packages)]
-        lines = sum(lines_of(folder.rglob("*.py")) for folder in folders)
-        assert int(stated.replace(",", "")) == pytest.approx(lines, rel=0.1), packages
+    for part, cell, stated in re.findall(r"\| (kit|add-on) \| (.*?) \| (.*?) \|", text):
+        names = re.findall(r"\w+", cell)
+        lines = sum(lines_of((tree.PACKAGE / name).rglob("*.py")) for name in names)
+        assert int(stated.replace(",", "")) == pytest.approx(lines, rel=0.1), cell
+        assert {name in tree.KIT for name in names} == {part == "kit"}, cell
+        listed += names
+
+    assert sorted(listed) == sorted(packages)
 
 
 @pytest.mark.slow
