@@ -62,83 +62,87 @@ markdown_extensions:
   - toc: {permalink: true, toc_depth: 3}
 
 nav:
-  - Start:
+  - Manual:
       - p2pkit: index.md
-      - The kit on one page: kit.md
-      - Installation: install.md
-      - Gallery: gallery.md
-      - Your first protocol: first_protocol.md
-      - Test your protocol: testing.md
-      - Test asyncio code: asyncio.md
-      - Test a Maelstrom node: maelstrom.md
-      - Test an external server: servers.md
-      - Bugs found in released libraries: real-bugs.md
-  - Playground: playground.md
+      - 1. Installation: install.md
+      - 2. The kit on one page: kit.md
+      - 3. Views: views.md
+      - 4. Packets and cost: packets.md
+      - 5a. Faults: faults.md
+      - 5b. Attacks: attacks.md
+      - 6. Your first protocol: first_protocol.md
+      - 7. Labs for students: students.md
+      - 8. Grading: grading.md
   - Course:
       - Overview: lectures.md
-  - Labs:
-      - Working in a lab: students.md
-  - Teaching:
-      - Syllabus: syllabus.md
-      - Releasing labs: teachers.md
-      - Learning platforms: platforms.md
-      - The room: room.md
-      - Hosting on JupyterHub: hosting.md
-      - Grading: grading.md
-      - Writing a lab: writing_labs.md
-      - Writing a lecture: writing_lectures.md
-  - How-to:
-      - The live view: views.md
-      - Run an experiment: experiments.md
-      - Fault injection: faults.md
-      - Packet capture: packets.md
-      - Attacks: attacks.md
-      - Privacy: privacy.md
-      - NAT traversal: routers.md
-      - Topologies and churn traces: inputs.md
-      - Package your protocol: own_package.md
-      - Containers: containers.md
-      - Many machines: machines.md
-      - Large clusters: scale.md
-  - Protocols:
-      - From the paper to production: textbook.md
-      - Kademlia: kademlia.md
-      - Chord: chord.md
-      - Gossip and membership: gossip.md
-      - Flooding and random walks: search.md
-      - The overlay contract: contract.md
-      - BitTorrent: swarm.md
-      - eDonkey: edonkey.md
-      - IPFS: ipfs.md
-      - Replicated storage: storage.md
-      - Streaming and updates: delivery.md
-      - Volunteer computing: volunteers.md
-      - Bitcoin: bitcoin.md
+  - Labs: []
+  - Playground: playground.md
   - Reference:
-      - reference/index.md
-      - reference/commands.md
-      - The kit:
-          - reference/cluster.md
-          - reference/core.md
-          - reference/protocols.md
-          - reference/textbook.md
-          - reference/observe.md
-          - reference/view.md
-          - reference/faults.md
-      - Add-ons:
-          - reference/systems.md
-          - reference/harness.md
-          - reference/classroom.md
-          - reference/labs.md
-      - Views reference: views_reference.md
-      - Attacks reference: attacks_reference.md
-      - Testing reference: testing_reference.md
-      - Glossary: glossary.md
-      - Stability: stability.md
-      - Changelog: changelog.md
-  - Internals:
-      - Architecture: architecture.md
-      - Notebooks and processes: processes.md
-      - How captures work: captures.md
-      - Contributing: contributing.md
-      - Security: security.md
+      - For students:
+          - Glossary: glossary.md
+          - Gallery: gallery.md
+          - From the paper to production: textbook.md
+      - For teachers:
+          - Syllabus: syllabus.md
+          - Releasing labs: teachers.md
+          - Learning platforms: platforms.md
+          - The room: room.md
+          - Hosting on JupyterHub: hosting.md
+          - Containers: containers.md
+          - Writing a lab: writing_labs.md
+          - Writing a lecture: writing_lectures.md
+      - For experimenters:
+          - Run an experiment: experiments.md
+          - Topologies and churn traces: inputs.md
+          - Large clusters: scale.md
+          - Many machines: machines.md
+          - NAT traversal: routers.md
+          - Views reference: views_reference.md
+          - Attacks reference: attacks_reference.md
+      - For engineers:
+          - Test your protocol: testing.md
+          - Test asyncio code: asyncio.md
+          - Test a Maelstrom node: maelstrom.md
+          - Test an external server: servers.md
+          - Testing reference: testing_reference.md
+          - Bugs found in released libraries: real-bugs.md
+          - Package your protocol: own_package.md
+          - Notebooks and processes: processes.md
+      - For users of a protocol:
+          - Kademlia: kademlia.md
+          - Chord: chord.md
+          - Gossip and membership: gossip.md
+          - Flooding and random walks: search.md
+          - Privacy: privacy.md
+          - The overlay contract: contract.md
+      - For readers of a case study:
+          - BitTorrent: swarm.md
+          - eDonkey: edonkey.md
+          - IPFS: ipfs.md
+          - Replicated storage: storage.md
+          - Streaming and updates: delivery.md
+          - Volunteer computing: volunteers.md
+          - Bitcoin: bitcoin.md
+      - For programmers:
+          - reference/index.md
+          - reference/commands.md
+          - The kit:
+              - reference/cluster.md
+              - reference/core.md
+              - reference/protocols.md
+              - reference/textbook.md
+              - reference/observe.md
+              - reference/view.md
+              - reference/faults.md
+          - Add-ons:
+              - reference/systems.md
+              - reference/harness.md
+              - reference/classroom.md
+              - reference/labs.md
+          - Stability: stability.md
+          - Changelog: changelog.md
+      - For contributors:
+          - Architecture: architecture.md
+          - How captures work: captures.md
+          - Contributing: contributing.md
+          - Security: security.md

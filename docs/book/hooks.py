@@ -60,7 +60,7 @@ _notebooks: dict[str, Page] = {}
 
 
 def on_config(config: Any) -> None:
-    """Put the lectures and the labs into the navigation, after their overviews."""
+    """Put the lectures and the labs into their sections of the navigation."""
     sections = {key: value for entry in config.nav for key, value in entry.items()}
     for number, (part, names) in enumerate(PARTS.items(), start=1):
         pages = [{_label(name): LECTURES[name]} for name in names]
