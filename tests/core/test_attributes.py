@@ -190,6 +190,7 @@ def test_an_invariant_finds_two_leaders_by_the_member_of_an_enum():
     assert str(trial.seeds(1, processes=1).outcome) == "fails"
 
 
+@pytest.mark.slow
 def test_a_task_does_not_make_asyncio_programs_differ():
     class Program(AsyncioNode):
         async def start(self, peers):
@@ -234,6 +235,7 @@ def test_a_reference_to_the_node_is_not_followed():
     assert node.inspect() == {"value": {"value": "<the enclosing Protocol>"}}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("length", "branches"), [(5000, 1), (40, 2)])
 def test_a_structure_that_is_too_large_to_copy_says_so(length, branches):
     block = None

@@ -129,6 +129,7 @@ def count_choices(seed):
     return builder.choices
 
 
+@pytest.mark.slow
 def test_generated_states_look_equal_exactly_if_they_are():
     for seed in range(300):
         state = inspected(Builder(seed).collection(3))
@@ -140,7 +141,8 @@ def test_generated_states_look_equal_exactly_if_they_are():
 
 
 @pytest.mark.parametrize(
-    "carrier", ["virtual", pytest.param("real", marks=pytest.mark.sockets)]
+    "carrier",
+    ["virtual", pytest.param("real", marks=[pytest.mark.sockets, pytest.mark.slow])],
 )
 def test_converges_sees_each_change_of_a_generated_state(carrier):
     agree = converges(lambda node: node.inspect())

@@ -34,11 +34,11 @@ from p2pkit.protocols import Gnutella, Kademlia
 from p2pkit.scenes.as_python import as_python
 from tests.faults.probes import Probe, StreamProbe
 from tests.support.contract_protocols import Say
-from tests.support.sizes import large, slow
+from tests.support.sizes import large
 
 ONE, TWO = ("127.0.0.1", 1), ("127.0.0.2", 1)
 MATRIX = [[0.0, 0.03], [0.05, 0.001]]
-SLOW = pytest.mark.slow
+REAL = [pytest.mark.slow, pytest.mark.sockets]
 
 
 def probes(model, nodes, carrier="virtual", protocol=Probe, **options):
@@ -119,7 +119,7 @@ def draw_model(rng, seed):
 on_both_backends = pytest.mark.parametrize(
     ("carrier", "seed"),
     [("virtual", seed) for seed in range(20)]
-    + [slow("real", 0), slow("real", 1), large("real", 2)],
+    + [pytest.param("real", 0, marks=REAL), large("real", 1), large("real", 2)],
 )
 
 
@@ -232,7 +232,7 @@ def test_the_loss_of_the_cluster_link_applies_under_a_latency_rule():
         assert cluster[1].arrivals() == {}
 
 
-@pytest.mark.parametrize("carrier", ["virtual", pytest.param("real", marks=SLOW)])
+@pytest.mark.parametrize("carrier", ["virtual", pytest.param("real", marks=REAL)])
 @pytest.mark.parametrize("rate", ["upload_bytes_per_s", "download_bytes_per_s"])
 def test_a_rate_is_shared_by_all_peers_of_a_node(carrier, rate):
     with probes(
@@ -363,7 +363,7 @@ def test_a_trial_runs_on_the_model():
 
 
 both_carriers = pytest.mark.parametrize(
-    "carrier", ["virtual", pytest.param("real", marks=SLOW)]
+    "carrier", ["virtual", pytest.param("real", marks=REAL)]
 )
 UP, DOWN = "upload_bytes_per_s", "download_bytes_per_s"
 BIG_S = len(Probe.codec.encode(Say(0, bytes(1000)))) / 1000  # at 1000 bytes/s
@@ -414,7 +414,7 @@ def test_lost_datagrams_use_the_upload_rate(carrier, limit, fault):
 @pytest.mark.parametrize(
     ("carrier", "rates"),
     [("virtual", rates) for rates in ([UP], [DOWN], [UP, DOWN])]
-    + [pytest.param("real", [UP, DOWN], marks=SLOW)],
+    + [pytest.param("real", [UP, DOWN], marks=REAL)],
 )
 @pytest.mark.parametrize("protocol", [Probe, StreamProbe])
 @pytest.mark.parametrize("end", ["kill", "restart", "arrive"])

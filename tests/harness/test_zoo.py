@@ -60,7 +60,9 @@ def test_disabling_a_safeguard_patches_an_existing_method(
     protocol: str, safeguard: str
 ) -> None:
     trial = without(protocol, safeguard)
-    trial.claims, trial.lasts_s = (), 1.0
+    trial.claims = ()
+    trial.lasts_s = 5.0
+    trial.recovers = False
 
     # A crash would also fail the trial, and so pass for the seeded bug.
     assert "AttributeError" not in repr(trial.play(1))

@@ -4,19 +4,20 @@ from __future__ import annotations
 
 import statistics
 from collections.abc import Iterator
+from typing import Any
 
 import networkx as nx
 import pytest
 
 from p2pkit import Cluster
-from p2pkit.faults import Constant
+from p2pkit.faults import Constant, retransmission
 from p2pkit.observe import views
 from p2pkit.protocols import Floodsub, Plumtree
 from tests.support.leaks import until
+from tests.support.sizes import large
 
 pytestmark = [
     pytest.mark.slow,
-    pytest.mark.alone,
     pytest.mark.timeout(120),  # 64 processes start and join before the tests
 ]
 N = 64
@@ -91,6 +92,8 @@ def real() -> Iterator[Cluster]:
         yield cluster
 
 
+@pytest.mark.thorough
+@pytest.mark.alone
 def test_coverage_hops_and_payloads_agree_with_virtual_time(real: Cluster) -> None:
     with cluster_of("virtual") as virtual:
         settle(virtual)
@@ -107,20 +110,37 @@ def test_coverage_hops_and_payloads_agree_with_virtual_time(real: Cluster) -> No
     assert met["hops"] == pytest.approx(ideal["hops"], abs=5)
 
 
-def test_a_partition_through_the_middle_heals(real: Cluster) -> None:
-    with real.partition([range(N // 2), range(N // 2, N)]):
-        until(lambda: views.connected(real).share == 0.5, 45)  # streams stall for 25 s
-        number = real[1].broadcast(b"only one half hears")
-        real.wait_until(lambda c: len(reached(c, number)) == N // 2, 20)
+class BreaksStreamsEarly(Plumtree):
+    """Makes its host process break a cut stream after 1.4 s instead of 25 s."""
 
-    # A broadcast may be lost while only one half-open link joins the halves.
-    until(lambda: is_fully_healed(real), 30)
-    number = real[1].broadcast(b"one network")
-
-    real.wait_until(lambda c: arrived(c, number), 20)
-    assert views.delivered(real, number)
+    def __init__(self, *args: Any) -> None:
+        retransmission.MAX_RETRIES = 3
+        super().__init__(*args)
 
 
+@pytest.mark.sockets
+@pytest.mark.parametrize(
+    ("protocol", "processes"), [(BreaksStreamsEarly, 4), large(Plumtree, N)]
+)
+def test_a_partition_through_the_middle_heals(
+    protocol: type[Plumtree], processes: int
+) -> None:
+    with Cluster(protocol, N, processes, seed=7, progress="none", **SETTINGS) as real:
+        settle(real.wait_ready())
+        with real.partition([range(N // 2), range(N // 2, N)]):
+            until(lambda: views.connected(real).share == 0.5, 45)
+            number = real[1].broadcast(b"only one half hears")
+            real.wait_until(lambda c: len(reached(c, number)) == N // 2, 20)
+
+        # A broadcast may be lost while only one half-open link joins the halves.
+        until(lambda: is_fully_healed(real), 30)
+        number = real[1].broadcast(b"one network")
+
+        real.wait_until(lambda c: arrived(c, number), 20)
+        assert views.delivered(real, number)
+
+
+@pytest.mark.alone
 def test_when_thirty_percent_are_killed_at_once_all_survivors_are_reached(
     real: Cluster,
 ) -> None:
@@ -134,6 +154,7 @@ def test_when_thirty_percent_are_killed_at_once_all_survivors_are_reached(
     assert views.delivered(real, number)
 
 
+@pytest.mark.sockets
 @pytest.mark.parametrize(("topology", "cost"), [("complete", 576), ("ring", 26)])
 def test_flood_sends_the_exact_message_count_on_sockets(
     topology: str, cost: int

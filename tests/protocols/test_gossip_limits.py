@@ -91,6 +91,7 @@ def test_a_backup_of_an_older_cluster_accepts_new_writes(tmp_path):
         assert [node.get(b"k") for node in new] == [(b"new",)] * 3
 
 
+@pytest.mark.sockets
 @pytest.mark.slow
 def test_each_write_by_p2pkit_call_replaces_the_last():
     kit = [sys.executable, "-m", "p2pkit"]

@@ -16,7 +16,7 @@ from tests.support.sizes import large
 
 ROOT = Path(__file__).parents[2]
 SYSTEMS = [one.parent.name for one in sorted(ROOT.glob("p2pkit/systems/*/__init__.py"))]
-DELETED_IN_CI = "bittorrent", "storage"
+DELETED_IN_CI = ("bittorrent",)
 ADDONS = "systems", "classroom", "harness", "aio"
 TEXTBOOK = [one for one in p2pkit.protocols.PROTOCOLS if one.startswith("textbook-")]
 
@@ -95,6 +95,7 @@ def test_a_capture_and_a_sybil_attack_run_without_add_ons(kit_alone):
     assert kit_alone("-c", CAPTURE_AND_SYBIL).split()[-3:] == ["True", "True", "3"]
 
 
+@pytest.mark.sockets
 @pytest.mark.parametrize(
     "name",
     ["kademlia", *map(large, ("chord", "rumor", "gnutella")), "textbook-kademlia"],
@@ -140,6 +141,7 @@ def test_deleting_a_system_removes_only_its_own_protocols(tmp_path, system):
     assert len(others) < len(p2pkit.protocols.PROTOCOLS)
 
 
+@pytest.mark.slow
 def test_a_sybil_attack_loads_no_add_on():
     source = """
 import sys

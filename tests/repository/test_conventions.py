@@ -25,6 +25,7 @@ def sleep_lines(module: ast.Module) -> Iterator[int]:
                 yield from [node.lineno for n in names if n.name == "sleep"]
 
 
+@pytest.mark.slow
 def test_no_test_waits_by_sleeping() -> None:
     found = [
         f"{name}:{line}"
@@ -55,6 +56,7 @@ TEST_FILE_IMPORT = re.compile(
 )
 
 
+@pytest.mark.slow
 def test_nothing_imports_from_a_test_file() -> None:
     found = [
         f"{tree.name_of(path)}: {match[0]}"
@@ -84,6 +86,7 @@ def test_an_import_is_detected_only_if_it_names_a_test_file(source: str) -> None
     assert not TEST_FILE_IMPORT.search(source.format("latest_gossip"))
 
 
+@pytest.mark.slow
 def test_the_import_contracts_hold() -> None:
     lint_imports = Path(sys.executable).with_name("lint-imports")
 

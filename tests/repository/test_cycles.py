@@ -5,6 +5,7 @@ import networkx as nx
 import pytest
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "package", ["p2pkit.cluster", "p2pkit.scenes", "p2pkit.harness"]
 )

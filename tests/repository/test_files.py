@@ -54,6 +54,7 @@ def test_no_file_contains_a_package_index_url() -> None:
     assert addressed == []
 
 
+@pytest.mark.slow
 def test_no_file_contains_a_machine_specific_path() -> None:
     patterns = [HOME_FOLDER]
     if len(tree.ROOT.parts) > 2:  # "/app" would be a word like any other

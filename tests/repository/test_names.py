@@ -2,6 +2,8 @@
 
 import ast
 
+import pytest
+
 from tests.repository import tree
 
 PUBLIC_NAMES = [
@@ -22,6 +24,7 @@ def count_bindings(module):
     return count
 
 
+@pytest.mark.slow
 def test_no_variable_is_called_one():
     bindings = [
         tree.name_of(path)

@@ -51,6 +51,7 @@ def test_an_unchanged_copy_gets_the_guide(paste, module):
     assert sentences(copy) == sentences(getattr(textbook, copy.__name__))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("module", "old", "new"),
     [
@@ -78,6 +79,7 @@ def test_a_flood_without_duplicate_detection_is_not_said_to_drop_queries(paste):
     assert describe(kind).summary.startswith("In the listing, each node")
 
 
+@pytest.mark.slow
 def test_an_edited_class_has_no_action_that_gives_reasons():
     class AsksTheSecondClosestFirst(textbook.Kademlia):
         description = replace(KADEMLIA, title="Changed")
@@ -121,6 +123,7 @@ def test_nodes_that_all_crash_while_joining_run_no_operation_and_can_be_rewound(
     assert "KeyError" not in told
 
 
+@pytest.mark.slow
 def test_messages_that_multiply_are_cut_off(paste, monkeypatch):
     monkeypatch.setattr("p2pkit.scenes.examples.MAX_MESSAGES", 200)
     step = "self.ctx.send(peer, onward)"
@@ -175,6 +178,7 @@ def test_a_scenario_names_a_join_that_never_ends():
     assert "bootstrap does not return" in problem
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", textbook.__all__)
 def test_every_verdict_on_the_scenario_of_a_listing_holds(name):
     cluster, problem = played(getattr(textbook, name), seed=7)

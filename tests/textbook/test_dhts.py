@@ -16,7 +16,7 @@ pytestmark = STRICT_LOG
 REPAIR_S = {Kademlia: 4000, Chord: 300}
 RUNS = [
     (16, 1),
-    slow(64, 1),
+    large(64, 1),
     large(64, 2),
     large(64, 3),
 ]

@@ -178,6 +178,7 @@ def test_marked_arrows_and_answers_are_those_of_the_run(name, seeds):
         assert any(one.slide.question for one in slides) == (name != "rumor")
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize(
     "seeds",

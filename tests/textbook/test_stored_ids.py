@@ -81,6 +81,7 @@ def ring(nodes=16, **options):
     return Cluster(Durable, nodes, carrier="virtual", seed=7, **options)
 
 
+@pytest.mark.slow
 def test_a_restored_ring_has_the_saved_ids_or_says_so(tmp_path, caplog):
     values = [b"%d" % number for number in range(10)]
     with ring(port=6881) as saved:

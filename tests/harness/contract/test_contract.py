@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from functools import partial
 
 import pytest
 
@@ -308,26 +309,26 @@ ROWS = (
 )  # fmt: skip
 
 IN_CI = {
-    "short-outage": ("chord", "rumor", "swim"),
-    "long-outage": ("kademlia", "gnutella:floods", "gossipsub"),
-    "partition-45s": ("anti-entropy", "swim", "plumtree"),
-    "partition-10m": ("chord", "supernodes", "hyparview"),
-    "partition-2h": ("kademlia", "cyclon"),
-    "restart-some": ("gnutella:walks", "rumor", "gossipsub"),
-    "restart-all": ("kademlia", "rumor", "plumtree"),
-    "bootstrap-loss": ("gnutella:floods", "swim", "hyparview"),
-    "growth": ("cyclon", "plumtree"),
-    "leaves": ("kademlia", "anti-entropy", "gnutella:walks"),
-    "churn": ("chord", "supernodes", "gossipsub"),
-    "nemesis": ("chord", "cyclon"),
-    "slow-uplinks": ("gnutella:floods", "gnutella:walks", "hyparview"),
+    "short-outage": ("rumor", "swim"),
+    "long-outage": ("gnutella:floods", "gossipsub"),
+    "partition-45s": ("anti-entropy", "plumtree"),
+    "partition-10m": ("chord", "hyparview"),
+    "partition-2h": ("cyclon",),
+    "restart-some": ("gnutella:walks",),
+    "restart-all": ("kademlia", "rumor"),
+    "bootstrap-loss": ("swim", "hyparview"),
+    "growth": ("cyclon",),
+    "leaves": ("anti-entropy", "gnutella:walks"),
+    "churn": ("supernodes", "gossipsub"),
+    "nemesis": ("cyclon",),
+    "slow-uplinks": ("gnutella:floods",),
     "long-links": ("kademlia", "chord"),
-    "lost-disks": ("anti-entropy", "supernodes", "swim"),
-    "turnover": ("chord", "plumtree"),
+    "lost-disks": ("supernodes",),
+    "turnover": ("plumtree",),
 }
-"""The cells that CI runs: each row has at least three. `make thorough` has the rest."""
+"""The cells that CI runs: each row has at least two. `make thorough` has the rest."""
 
-SOCKETS_IN_CI = {"short-outage": ("chord",), "restart-all": ("kademlia", "hyparview")}
+SOCKETS_IN_CI = {"short-outage": (), "restart-all": ("hyparview",)}
 
 
 def cells(names, in_ci):
@@ -350,7 +351,7 @@ def test_keeps_the_contract(row, cell):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("cell", ["turnover", "partition-10m"])
+@pytest.mark.parametrize("cell", ["turnover", large("partition-10m")])
 def test_anti_entropy_keeps_the_contract_over_peer_sampling(cell):
     [fixed] = describe(AntiEntropy).contracts
     options = {**fixed.options, "peer_sampling": True}
@@ -359,20 +360,10 @@ def test_anti_entropy_keeps_the_contract_over_peer_sampling(cell):
     assert verdict, verdict
 
 
-LARGE_IN_CI = ("restart-some",)
-
-
+@pytest.mark.thorough
 @pytest.mark.timeout(900)
-@pytest.mark.parametrize("row", [large("kademlia"), "chord"])
-@pytest.mark.parametrize(
-    "cell",
-    [
-        pytest.param(
-            x, marks=pytest.mark.slow if x in LARGE_IN_CI else pytest.mark.thorough
-        )
-        for x in DISTURBANCES
-    ],
-)
+@pytest.mark.parametrize("row", ["kademlia", "chord"])
+@pytest.mark.parametrize("cell", DISTURBANCES)
 def test_a_dht_keeps_the_contract_with_many_more_nodes_than_copies(row, cell):
     require_contract(row, cell, nodes=12 if cell == "growth" else 64)
 
@@ -382,6 +373,15 @@ def test_a_dht_keeps_the_contract_with_many_more_nodes_than_copies(row, cell):
 @pytest.mark.parametrize(("row", "cell"), list(cells(ON_SOCKETS, SOCKETS_IN_CI)))
 def test_keeps_the_contract_on_sockets(row, cell):
     require_contract(row, cell, nodes=6, carrier="real")
+
+
+@pytest.mark.slow
+@pytest.mark.sockets
+@pytest.mark.timeout(300)
+def test_keeps_the_contract_after_an_outage_of_two_seconds_on_sockets(monkeypatch):
+    outage = DISTURBANCES["short-outage"].func
+    monkeypatch.setitem(DISTURBANCES, "short-outage", partial(outage, 2.0))
+    require_contract("chord", "short-outage", nodes=6, carrier="real")
 
 
 class LateMirror(Mirror):

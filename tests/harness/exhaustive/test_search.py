@@ -19,6 +19,7 @@ from tests.harness.exhaustive import original_chord as chord
 from tests.harness.exhaustive import planted
 from tests.harness.exhaustive.planted import Put, Replica, converging
 from tests.harness.planted import FileLog
+from tests.support.sizes import large
 
 
 def explore(trial, **bounds):
@@ -49,7 +50,7 @@ def test_finds_that_raft_forgets_its_vote():
     [
         (chord.every_member_has_a_live_successor, 1, 4),
         (chord.there_is_a_ring, 1, 11),
-        (chord.there_is_at_most_one_ring, 2, 27),
+        large(chord.there_is_at_most_one_ring, 2, 27),
     ],
 )
 def test_finds_zaves_flaws_in_the_original_chord(invariant, changes, steps):

@@ -65,7 +65,26 @@ def name_of(value):
     return getattr(value, "__name__", "")
 
 
-SLOW_TO_SHRINK = planted.FileSnapshotWithoutSync, planted.FileOverwrittenInPlace
+SLOW_TO_SHRINK = (
+    planted.WallClockTimeout,
+    planted.FileLogFlushedLate,
+    planted.FileLogWithoutChecksum,
+    planted.FileSnapshotWithoutSync,
+    planted.FileSnapshotWithoutFolderSync,
+    planted.FileOverwrittenInPlace,
+)
+
+
+def exposing(protocol):
+    """Return a trial with only the kind of fault that the protocol's bug needs."""
+    make, do, _ = BUGS[protocol]
+    return make(protocol, chaos=Chaos(**{do: 3}, lasts_s=20.0), rate_hz=5)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("protocol", SLOW_TO_SHRINK, ids=name_of)
+def test_a_fault_finds_a_bug_that_is_slow_to_shrink(protocol):
+    assert exposing(protocol).seeds(50, processes=1, stops=True).failed
 
 
 @pytest.mark.slow
@@ -75,7 +94,7 @@ SLOW_TO_SHRINK = planted.FileSnapshotWithoutSync, planted.FileOverwrittenInPlace
 )
 def test_a_fault_finds_its_bug_and_the_run_shrinks_and_replays(protocol):
     make, do, _ = BUGS[protocol]
-    trial = make(protocol, chaos=Chaos(**{do: 3}, lasts_s=20.0), rate_hz=5)
+    trial = exposing(protocol)
 
     shrunk = trial.example(trial.seeds(50, processes=1, stops=True))
 
@@ -119,7 +138,7 @@ def test_only_one_fault_finds_that_bug_in_20_seeds(do, protocol):
     [
         (monitored, planted.GivesUp, {}),
         (monitored, planted.TrustsTransitivity, {}),
-        (monitored, planted.TrustsSymmetry, {}),
+        large(monitored, planted.TrustsSymmetry, {}),
         (monitored, planted.TrustsTheClock, {"clock_step": True}),
         (stored, planted.FileLogWithoutSync, {"power": True}),
         (backed_up, planted.AcksBeforeSync, {"power": True}),

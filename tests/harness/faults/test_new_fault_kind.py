@@ -81,9 +81,9 @@ def test_nemesis_draws_it_unless_cuts_are_switched_off(cut):
 
 @pytest.mark.slow
 def test_its_failure_shrinks_and_replays():
-    needed = Step(0.5, "shatter", (0,), 100.0)
+    needed = Step(0.5, "shatter", (0,), 8.0)
     plan = [Step(0.1, "shatter", (1,), 0.01), needed]
-    trial = monitored(GivesUp, plan=plan, lasts_s=110.0, rate_hz=0.1)
+    trial = monitored(GivesUp, plan=plan, lasts_s=10.0, rate_hz=1)
 
     shrunk = trial.example(trial.seeds(1, processes=1))
 

@@ -1,6 +1,7 @@
 """A stuck handler or an interrupt ends a run, and names the seed, node and line."""
 
 import asyncio
+import re
 import signal
 import subprocess
 import sys
@@ -46,14 +47,23 @@ def stuck(protocol):
     return Trial(protocol, calls, [], plan=plan, max_handler_s=0.3, rate_hz=0.01)
 
 
+STUCK_PLACE = r"In seed 3, n01 is stuck at test_watchdog.py, line \d+, in write: "
+
+
 @pytest.mark.slow
-@pytest.mark.parametrize("protocol", [Spins, SpinsWithoutSelf, Blocks, SpinsInTask])
-def test_a_stuck_handler_fails_with_its_seed_node_and_line(protocol):
-    said = r"In seed 3, n01 is stuck at test_watchdog.py, line \d+, in write: "
+def test_a_stuck_handler_fails_with_its_seed_node_and_line():
+    with pytest.raises(Broken, match=STUCK_PLACE):
+        stuck(Spins).check([3, 4])
 
-    with pytest.raises(Broken, match=said):
-        stuck(protocol).check([3, 4])
+    assert signal.getsignal(signal.SIGTERM) == signal.SIG_DFL
 
+
+@pytest.mark.slow
+@pytest.mark.parametrize("protocol", [SpinsWithoutSelf, Blocks, SpinsInTask])
+def test_other_kinds_of_stuck_handlers_are_located_too(protocol):
+    [wrong] = stuck(protocol).play(3).wrong
+
+    assert re.match(STUCK_PLACE, wrong.detail)
     assert signal.getsignal(signal.SIGTERM) == signal.SIG_DFL
 
 

@@ -13,7 +13,10 @@ from p2pkit.harness import Aim, Case, Step, Trial, converges
 from p2pkit.harness.reports import evidence
 from tests.harness.registers import CALLS, RESTART, Local
 
-CARRIERS = ["virtual", pytest.param("real", marks=pytest.mark.slow)]
+CARRIERS = [
+    "virtual",
+    pytest.param("real", marks=[pytest.mark.slow, pytest.mark.sockets]),
+]
 
 
 def play(protocol, calls, carrier):
@@ -62,6 +65,7 @@ class Fails(Local):
         yield {}["missing"]
 
 
+@pytest.mark.sockets
 @pytest.mark.slow
 @pytest.mark.parametrize("verb", ["in_call", "in_timer", "in_receive"])
 def test_pytest_fail_crashes_a_node_on_real_sockets(verb):
@@ -73,6 +77,7 @@ def test_an_error_in_a_generator_method_crashes_the_node(carrier):
     assert "crashed: KeyError" in play(Fails, {"scan": None}, carrier).wrong[0].detail
 
 
+@pytest.mark.sockets
 @pytest.mark.slow
 @pytest.mark.parametrize(("verb", "processes"), [("exits", 1), ("aborts", 3)])
 def test_a_node_that_exits_python_fails_on_real_sockets(verb, processes):
@@ -81,6 +86,7 @@ def test_a_node_that_exits_python_fails_on_real_sockets(verb, processes):
     assert trial.play(0, "real").wrong[0].claim == "no node crashes"
 
 
+@pytest.mark.sockets
 @pytest.mark.slow
 def test_a_process_that_a_fault_kills_is_no_crash():
     plan = [Step(0.2, "kill", (0,), 0.1), Step(0.3, "kill", (1,))]
@@ -110,6 +116,7 @@ class Misframed(Local):
         self.ctx.send(peer, b"x")
 
 
+@pytest.mark.sockets
 @pytest.mark.slow
 def test_an_error_in_a_framing_crashes_the_node_on_real_sockets():
     assert "IndexError" in play(Misframed, {"greet": None}, "real").wrong[0].detail
@@ -223,9 +230,10 @@ def test_an_error_of_a_client_or_a_property_names_its_seed(calls, claims):
         Trial(Local, calls, claims).seeds([7], 1)
 
 
+@pytest.mark.sockets
 @pytest.mark.slow
 def test_an_error_in_an_aim_ends_a_run_on_real_sockets():
     plan = [Aim("kill", node=lambda state: state["role"])]
 
     with pytest.raises(ClusterError, match=r"step failed: KeyError..role"):
-        Trial(Local, CALLS, [], plan=plan, processes=1).play(0, "real")
+        Trial(Local, CALLS, [], plan=plan, lasts_s=1, processes=1).play(0, "real")

@@ -13,7 +13,7 @@ SLOW, THOROUGH = pytest.mark.slow, (pytest.mark.thorough, pytest.mark.timeout(60
     ("is_aimed", "seeds"),
     [
         pytest.param(False, 4, id="chaos"),
-        pytest.param(True, 6, id="nemesis", marks=SLOW),
+        pytest.param(True, 3, id="nemesis", marks=SLOW),
         pytest.param(False, 300, id="chaos-300", marks=THOROUGH),
         pytest.param(True, 300, id="nemesis-300", marks=THOROUGH),
     ],

@@ -27,6 +27,7 @@ from p2pkit.harness.trials.trial import Both
 from p2pkit.observe.verdict import Verdict
 from p2pkit.protocols import Kademlia
 from tests.harness.quorum import NoWriteBack, Quorum, ReusesRequestIds
+from tests.support.sizes import large
 
 CALLS = {"read": None, "write": lambda rng: 1 + rng.getrandbits(30)}
 CLAIMS = [linearizable(Register(0))]
@@ -57,7 +58,7 @@ def test_correct_protocol_passes_a_thousand_seeds():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("wrong", [ReusesRequestIds, NoWriteBack])
+@pytest.mark.parametrize("wrong", [large(ReusesRequestIds), NoWriteBack])
 def test_seeded_bug_is_found_shrunk_and_replayed(wrong, tmp_path):
     one, page = trial(wrong), tmp_path / "page.html"
 

@@ -228,6 +228,7 @@ def test_property_may_return_a_check_result_or_a_wait_result():
     assert trial(claims=[lambda run: Finding("p", 0.0)]).play(0).wrong
 
 
+@pytest.mark.sockets
 @pytest.mark.slow
 def test_invariants_are_sampled_on_real_sockets():
     def never_written(run):
@@ -457,6 +458,7 @@ def test_events_that_the_trace_dropped_do_not_pass(verb, outcome):
     assert trial.play(0).outcome == outcome
 
 
+@pytest.mark.sockets
 @pytest.mark.slow
 @pytest.mark.parametrize("carrier", ["virtual", "real"])
 def test_compare_uses_both_backends_whichever_the_trial_names(carrier):

@@ -143,6 +143,7 @@ def test_all_nodes_restart_on_real_sockets():
         assert [cluster[5].get(key) for key in keys] == [b"%d" % i for i in range(6)]
 
 
+@pytest.mark.sockets
 def test_outage_on_real_sockets():
     with Cluster(Chord, 4, processes=2, seed=3, replicas=2, seek_s=1.0) as cluster:
         node = cluster.wait_ready()[0]

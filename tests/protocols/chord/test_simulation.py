@@ -188,7 +188,7 @@ def test_one_crash_permanently_breaks_only_the_naive_ring():
 @pytest.mark.parametrize(
     ("nodes", "hops", "rings", "lookups"),
     [
-        (8, 2.5, 60, 100),
+        large(8, 2.5, 60, 100),
         (64, 3.9, 4, 300),
         large(256, 4.8, 4, 300),
         large(1024, 5.8, 4, 300),
@@ -204,6 +204,7 @@ def test_path_lengths_match_the_published_table(nodes, hops, rings, lookups):
     assert all(row["right"] == 1 for row in rows)
 
 
+@pytest.mark.slow
 def test_hop_counts_match_the_papers_pseudocode():
     """Compare hop counts with Figure 5's pseudocode, also for a node's own keys."""
     ring = experiments.ConvergedRing(24, 5, ChordConfig.of(successors=1, id_bits=12))

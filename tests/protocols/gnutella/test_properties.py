@@ -59,6 +59,7 @@ def test_every_text_message_round_trips(headers: Any) -> None:
         assert CODEC.decode(CODEC.encode(text)) == text
 
 
+@pytest.mark.slow
 @given(st.lists(MESSAGES, max_size=6), st.lists(st.integers(0, 400), max_size=12))
 def test_framing_is_independent_of_segment_boundaries(
     messages: list[Any], breaks: list[int]
@@ -137,6 +138,7 @@ def test_cobs_has_no_zero_bytes_and_round_trips(data: bytes) -> None:
     assert len(packed) <= len(data) + 1 + len(data) // 254
 
 
+@pytest.mark.slow
 @given(
     st.dictionaries(
         st.from_regex(re.compile(r"[!-~]{1,15}"), fullmatch=True),

@@ -13,6 +13,7 @@ import pytest
 from p2pkit.net import Network
 from p2pkit.protocols import Gnutella
 from p2pkit.protocols.gnutella import GnutellaConfig
+from tests.support.sizes import large
 
 pytestmark = pytest.mark.sockets
 
@@ -99,6 +100,7 @@ def test_a_servent_of_version_04_is_served() -> None:
     run_scenario(scene)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("sent", "reason"),
     [
@@ -153,7 +155,7 @@ def test_connection_flood_from_one_host_does_not_block_others() -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", [0, large(1), large(2)])
 def test_a_flood_on_sockets_costs_2e_minus_n_plus_1(seed: int) -> None:
     graph = nx.connected_watts_strogatz_graph(24, 4, 0.3, seed=seed)
 

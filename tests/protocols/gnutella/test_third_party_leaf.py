@@ -96,6 +96,7 @@ def test_leaf_is_accepted_and_gets_only_queries_matching_its_table(
         assert cluster.counters.rejected == {}
 
 
+@pytest.mark.slow
 def test_malformed_route_tables_are_rejected_and_counted(cluster: Cluster) -> None:
     stream, _ = greet(cluster[0].address)
     nonsense = (

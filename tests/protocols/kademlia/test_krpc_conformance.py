@@ -338,6 +338,7 @@ def test_replies_fit_a_datagram_of_1200_bytes_with_many_peers(
     assert len(asker.socket.recv(65_536)) <= 1200
 
 
+@pytest.mark.slow
 def test_node_survives_five_thousand_mutated_datagrams(asker: KrpcClient) -> None:
     rng = random.Random(7)
     query = {b"t": b"aa", b"y": b"q", b"q": b"get_peers"}
@@ -357,6 +358,7 @@ def test_node_survives_five_thousand_mutated_datagrams(asker: KrpcClient) -> Non
     assert asker.ask(b"ping")
 
 
+@pytest.mark.slow
 def test_ipv6_node_returns_ipv6_contacts_and_peers() -> None:
     try:
         with node_process("--listen", "[::1]:0") as (_, said):

@@ -105,6 +105,7 @@ def test_our_nodes_get_immutable_items_of_the_client(
         assert both(node.protocol.get(Id.parse(key))) == value
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("salt", [b"", b"chapter 1"])
 def test_client_gets_our_mutable_items(both: MixedDht, salt: bytes) -> None:
     secret, public = key_pair()
@@ -116,6 +117,7 @@ def test_client_gets_our_mutable_items(both: MixedDht, salt: bytes) -> None:
         assert (found.item, found.seq) == (value, number)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("salt", [b"", b"chapter 1"])
 def test_our_nodes_get_mutable_items_of_the_client(both: MixedDht, salt: bytes) -> None:
     secret, public = key_pair()

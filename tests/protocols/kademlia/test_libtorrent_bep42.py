@@ -32,6 +32,7 @@ HOSTS = [
 """Both sides of each range boundary, and networks that only Python calls private."""
 
 
+@pytest.mark.slow
 def test_libtorrent_exempts_the_networks_that_we_exempt() -> None:
     command = [
         sys.executable,

@@ -25,6 +25,7 @@ HOST = "127.9.9.9"
 ROOT = Path(__file__).parents[3]
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(SERF is None, reason="serf is not installed: apt install serf")
 def test_serf_agent_joins_a_cluster_in_its_private_network() -> None:
     assert SERF is not None
@@ -85,6 +86,7 @@ print("found", alert(lt.dht_immutable_item_alert).item, flush=True)
 """
 
 
+@pytest.mark.slow
 def test_libtorrent_gets_a_value_in_the_private_network() -> None:
     pytest.importorskip(
         "libtorrent", reason="libtorrent has no wheel here: pip install -e '.[clients]'"

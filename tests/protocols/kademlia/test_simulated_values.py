@@ -40,6 +40,7 @@ def test_a_value_is_stored_at_the_k_nearest_and_found_from_everywhere(overlay):
 
 
 # Pitfall: values cached along the path without a shorter TTL spread to all nodes.
+@pytest.mark.slow
 def test_get_does_not_cache_copies_along_the_path(overlay):
     key = overlay.run(overlay.nodes[3].protocol.put(b"value"))
     before = holders(overlay, key)
@@ -50,6 +51,7 @@ def test_get_does_not_cache_copies_along_the_path(overlay):
     assert holders(overlay, key) == before
 
 
+@pytest.mark.slow
 def test_get_of_a_missing_key_returns_none(overlay):
     key = Item(encode_value(b"nobody")).target
 
@@ -164,6 +166,7 @@ def test_announced_peers_are_found_and_sampled(overlay):
     assert sample == [infohash]
 
 
+@pytest.mark.slow
 def test_a_node_that_restarts_with_its_state_serves_its_values_again(overlay):
     key = overlay.run(overlay.nodes[3].protocol.put(b"value"))
     holder = next(n for n in overlay.nodes if n.me.id == overlay.true_closest(key)[0])

@@ -59,7 +59,8 @@ class Maximum(Protocol):
 
 
 @pytest.mark.parametrize(
-    "carrier", ["virtual", pytest.param("real", marks=pytest.mark.sockets)]
+    "carrier",
+    ["virtual", pytest.param("real", marks=[pytest.mark.sockets, pytest.mark.slow])],
 )
 def test_a_users_protocol_reaches_added_nodes(carrier):
     with sampled(Maximum, 6, carrier=carrier, processes=2) as cluster:

@@ -20,6 +20,7 @@ pytestmark = [
 ]
 
 
+@pytest.mark.slow
 def test_alertmanagers_accept_a_node_with_plain_memberlist_versions() -> None:
     async def scenario() -> None:
         async with (

@@ -52,6 +52,7 @@ def test_false_alarm_rate_matches_the_formula(loss, helpers, periods):
     assert found == pytest.approx(expected, rel=0.20), "seed 7"
 
 
+@pytest.mark.slow
 def test_the_load_of_a_member_does_not_grow_with_the_cluster():
     sizes = (8, 16, 32, 64)
 

@@ -18,7 +18,7 @@ from tests.protocols.swim.serf_agent import SERF, TIMEOUT_S, SerfAgent, host
 
 pytestmark = [
     pytest.mark.slow,
-    pytest.mark.alone,
+    pytest.mark.sockets,
     pytest.mark.skipif(SERF is None, reason="serf is not installed: apt install serf"),
     pytest.mark.timeout(90, method="thread"),  # real one-second protocol periods
 ]
@@ -173,6 +173,7 @@ def test_leaving_agent_is_marked_left_even_after_rejoining() -> None:
     asyncio.run(scenario())
 
 
+@pytest.mark.alone
 @pytest.mark.parametrize(
     ("count", "rounds"),
     [

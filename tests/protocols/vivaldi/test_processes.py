@@ -35,6 +35,7 @@ def test_nodes_on_loopback_estimate_small_distances(cluster):
     assert cluster.counters.rejected == {}
 
 
+@pytest.mark.slow
 def test_distance_to_an_unmeasured_peer_raises(cluster):
     with pytest.raises(LocalProtocolError, match=r"measure\("):
         cluster[0].distance(("127.9.9.9", 9))

@@ -27,6 +27,8 @@ from p2pkit.systems.bittorrent.service.torrents import (
 )
 from tests.support.command_line import COMMAND
 
+pytestmark = pytest.mark.sockets
+
 CONTENT = random.Random(7).randbytes(30_000_000)
 
 

@@ -93,8 +93,8 @@ def params(metainfo: Metainfo, at: Path, magnet: str = "") -> Any:
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("by", "version"),
-    [("torrent", "v1"), ("magnet", "v1"), ("torrent", "v2"), ("magnet", "v2"),
-     ("torrent", "hybrid"), ("magnet", "hybrid")],
+    [("torrent", "v1"), ("magnet", "v1"), large("torrent", "v2"), ("magnet", "v2"),
+     large("torrent", "hybrid"), ("magnet", "hybrid")],
 )  # fmt: skip
 def test_transfers_with_libtorrent_in_both_directions(
     folder: Path, tmp_path: Path, by: str, version: Version

@@ -33,6 +33,7 @@ def read(url, span):
         return answer.read()
 
 
+@pytest.mark.sockets
 @pytest.mark.slow
 def test_range_request_is_served_before_the_download_completes(start_node, tmp_path):
     film, folder = random.Random(7).randbytes(20_000_000), tmp_path / "films"

@@ -75,7 +75,7 @@ async def download(network: Network, node: Any, metainfo: Metainfo, into: Path) 
 @pytest.mark.slow
 @needs("aria2c", "aria2")
 @pytest.mark.parametrize("size", SIZES)
-@pytest.mark.parametrize("is_secretive", [False, True])
+@pytest.mark.parametrize("is_secretive", [large(False), True])
 def test_transfers_with_aria2_in_both_directions_via_our_udp_tracker(
     tmp_path: Path, size: int, is_secretive: bool
 ) -> None:

@@ -143,7 +143,9 @@ def test_a_viewer_far_from_its_only_neighbor_keeps_up(way):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("trial", "seed"), [("stream", 149), ("stream-trees", 129)])
+@pytest.mark.parametrize(
+    ("trial", "seed"), [large("stream", 149), ("stream-trees", 129)]
+)
 def test_playback_survives_consecutive_stalls(trial, seed):
     waiting = without("stream-trees", "pulls segments near their deadline").protocol
 
