@@ -667,7 +667,8 @@ class Cluster:
         """Crash nodes without notice; a node with its own process gets SIGKILL.
 
         The result of the protocol's `save`, called just before, is kept as the node's
-        disk. A node that is already dead stays as it is.
+        disk. A node that is already dead stays as it is. Datagrams on their way still
+        arrive, except the delayed ones of a node with its own process.
         """
         self._apply(index, ClusterRun.kill, unless="dead")
 

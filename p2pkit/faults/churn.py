@@ -76,7 +76,9 @@ class Turnover(Settings, frozen=True):
     """A churn model: nodes depart for good, and new nodes with fresh ids arrive.
 
     Each arrival takes the index of a departed node. The process starts in its steady
-    state, so the rate of departures is the same from the first second on.
+    state, so the rate of departures is the same from the first second on. With a
+    downtime, the nodes that are down in that state leave as soon as a block of churn
+    begins, so let the overlay adapt and measure it in one block.
 
     An arrival joins through three random live nodes. It also takes over the IP address,
     the counters and the place in the network model and in the built-in fault rules.

@@ -31,6 +31,10 @@ class NetworkModel(msgspec.Struct, frozen=True, kw_only=True):
     The latencies replace the default 10 ms of virtual time. A `Trial` adds its random
     delays to them, unless it has ``link=Link()``.
 
+    With a limited rate, messages wait in a queue. A datagram is dropped if more than
+    64 KiB are waiting ahead of it. Data on a stream is never dropped, so a protocol
+    that keeps sending faster than the rate must slow itself down.
+
     A datagram that is lost still uses its sender's upload rate; retransmissions and
     duplicates use none. Faults apply when a message is sent, so what already waits in a
     queue crosses a later cut. A node's queues die with it, but after a graceful stop
