@@ -1,10 +1,13 @@
 """The Python examples of the manual's topic pages run, with their assertions."""
 
 import re
+import subprocess
+import sys
 
 import pytest
 from matplotlib import pyplot
 
+from tests.docs.blocks import BLOCK
 from tests.repository import tree
 from tests.support.kernel import started
 from tests.support.strict_log import STRICT_LOG
@@ -47,7 +50,9 @@ def kernel(tmp_path_factory):
 
 @pytest.mark.slow
 @pytest.mark.timeout(120)
-@pytest.mark.parametrize("page", ["storage", "packets", "volunteers", "views"])
+@pytest.mark.parametrize(
+    "page", ["storage", "packets", "captures", "volunteers", "views"]
+)
 def test_the_examples_of_a_page_run_as_cells_without_a_warning(page, kernel):
     text = (tree.ROOT / f"docs/{page}.md").read_text("utf-8")
     examples = re.findall(r"```python\n(.*?)```", text, re.S)
@@ -59,6 +64,54 @@ def test_the_examples_of_a_page_run_as_cells_without_a_warning(page, kernel):
     for example in examples:
         kernel.run(LIVE_VIEW.sub(r'\g<0>, where="cell"', example))
         assert kernel.stderr == "", example
+
+
+def blocks_of(page):
+    """Return the language, the title and the text of each block of a page."""
+    return BLOCK.findall((tree.ROOT / f"docs/{page}.md").read_text("utf-8"))
+
+
+@pytest.mark.slow
+def test_the_script_that_watches_a_call_serves_and_saves_it(tmp_path):
+    [(_, name, script)] = [block for block in blocks_of("views") if block[1]]
+    (tmp_path / name).write_text(script, "utf-8")
+
+    printed = subprocess.check_output(
+        [sys.executable, name], cwd=tmp_path, input="\n", text=True, timeout=50
+    )
+
+    assert "http://127.0.0.1:" in printed
+    assert "hello" in (tmp_path / "get.svg").read_text("utf-8")
+    assert (tmp_path / "get.html").stat().st_size > 0
+
+
+@pytest.mark.slow
+def test_the_eclipse_prints_what_its_page_shows(capsys):
+    (_, _, example), (_, _, shown), *_ = blocks_of("attacks")
+
+    exec(example, {})
+
+    assert capsys.readouterr().out == shown
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(300)
+@pytest.mark.parametrize("networks", [1, pytest.param(40, marks=pytest.mark.thorough)])
+def test_all_three_defenses_fail_as_often_as_the_reference_says(networks, capsys):
+    text = (tree.ROOT / "docs/attacks_reference.md").read_text("utf-8")
+    example, _ = re.findall(r"```python\n(.*?)```", text, re.S)
+
+    exec(example.replace("range(40)", f"range({networks})"), {})
+
+    printed = capsys.readouterr().out.strip()
+    assert printed in (text if networks == 40 else "0 of 40 networks")
+
+
+def test_the_detector_of_the_attacks_reference_notices_sybils():
+    *_, (_, _, example) = blocks_of("attacks_reference")
+
+    assert "assert is_censored" in example
+    exec(example, {})
 
 
 @pytest.mark.slow
