@@ -101,7 +101,7 @@ def test_all_three_defenses_fail_as_often_as_the_reference_says(networks, capsys
     text = (tree.ROOT / "docs/attacks_reference.md").read_text("utf-8")
     example, _ = re.findall(r"```python\n(.*?)```", text, re.S)
 
-    exec(example.replace("range(40)", f"range({networks})"), {})
+    exec(example.replace("range(7, 47)", f"range(7, {7 + networks})"), {})
 
     printed = capsys.readouterr().out.strip()
     assert printed in (text if networks == 40 else "0 of 40 networks")
