@@ -98,6 +98,7 @@ nav:
           - Many machines: machines.md
           - NAT traversal: routers.md
           - Views reference: views_reference.md
+          - Packets reference: captures.md
           - Attacks reference: attacks_reference.md
       - For engineers:
           - Test your protocol: testing.md
@@ -143,6 +144,5 @@ nav:
           - Changelog: changelog.md
       - For contributors:
           - Architecture: architecture.md
-          - How captures work: captures.md
           - Contributing: contributing.md
           - Security: security.md
