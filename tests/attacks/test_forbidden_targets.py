@@ -77,6 +77,7 @@ def test_attacker_cannot_reach_outside_by_datagram_or_stream(
     assert cluster.attackers[0].closed_streams() == wanted
 
 
+@pytest.mark.slow
 def test_attacker_cannot_redirect_honest_nodes_outside(
     cluster: Cluster, traps: list[Trap]
 ) -> None:
@@ -119,6 +120,7 @@ def test_requests_from_outside_get_no_reply(
     assert outside.caught() == []
 
 
+@pytest.mark.slow
 def test_connection_from_outside_is_closed(cluster: Cluster, traps: list[Trap]) -> None:
     with socket.socket() as stranger:
         stranger.bind(("127.255.7.8", 0))
@@ -133,6 +135,7 @@ def test_connection_from_outside_is_closed(cluster: Cluster, traps: list[Trap]) 
     assert cluster.attackers[0].counters.dropped == {OUTSIDE_CLUSTER: 1}
 
 
+@pytest.mark.slow
 def test_stopped_nodes_address_is_forbidden_until_restart(
     cluster: Cluster,
 ) -> None:
@@ -153,6 +156,7 @@ def test_stopped_nodes_address_is_forbidden_until_restart(
     cluster.wait_until(lambda _: gone.heard_from(attacker.address[0]) == 2)
 
 
+@pytest.mark.slow
 def test_attacker_reaches_all_nodes_including_later_ones(
     cluster: Cluster,
 ) -> None:
@@ -179,6 +183,7 @@ def test_attacker_class_cannot_be_a_clusters_protocol() -> None:
         Cluster(Trespasser, nodes=2, processes=1).start()
 
 
+@pytest.mark.slow
 def test_cluster_with_external_peers_refuses_attackers(traps: list[Trap]) -> None:
     outside = traps[0].address
 

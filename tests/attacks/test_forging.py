@@ -13,7 +13,7 @@ from p2pkit.core.driver import seeded
 from p2pkit.protocols import Kademlia
 from p2pkit.protocols.kademlia import messages as m
 from tests.support.ordinary_user import OrdinaryUser
-from tests.support.sizes import thorough
+from tests.support.sizes import slow, thorough
 
 pytestmark = pytest.mark.sockets
 
@@ -24,7 +24,7 @@ TORRENT = 5
 LEVELS = {"virtual": "messages", "host": "messages", "private": "packets"}
 
 
-@pytest.fixture(params=list(LEVELS))
+@pytest.fixture(params=["virtual", slow("host"), slow("private")])
 def where(request: pytest.FixtureRequest) -> str:
     return str(request.param)
 

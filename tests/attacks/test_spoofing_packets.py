@@ -150,6 +150,7 @@ def test_spoofing_rejects_mixed_packet_kinds_and_too_many_packets(cluster):
         cluster.forge(packet(a, b, id=(1, 2000)))
 
 
+@pytest.mark.slow
 def test_no_node_in_the_attack_scene_reaches_an_outside_address():
     with start_scene("eclipse", 3, 1) as cluster, trap_in(cluster) as trap:
         director(cluster).act("start_attack", sybils=1)
@@ -248,6 +249,7 @@ def test_sr1_and_dial_work_after_forging_but_not_with_attackers():
         assert early.sr1(PING, timeout=0.1, verbose=False) is None
 
 
+@pytest.mark.slow
 def test_a_payload_cannot_redirect_to_the_port_of_a_closed_dial():
     with Cluster(Errand, 2, 1) as cluster:
         cluster.forge([Forged(*cluster.addresses, Go(*cluster.addresses[0]))])
@@ -270,6 +272,7 @@ def test_a_live_view_tells_the_victim_from_the_attackers():
     assert (roles[victim.name], roles[attacker.name]) == ("victim", "attacker")
 
 
+@pytest.mark.slow
 def test_the_graph_and_a_still_tell_the_victim_from_the_attackers():
     with Cluster(Kademlia, 4, seed=1) as net:
         victim = add_victim(net)

@@ -8,8 +8,8 @@ from p2pkit.cli.node import NodePlan, run_call
 from p2pkit.protocols import PROTOCOLS
 from tests.support.sizes import large
 
-QUICK_PROTOCOLS = ("kademlia", "gnutella", "rumor", "swim")
-"""One protocol per transport, and one whose call needs another call's result."""
+QUICK_PROTOCOLS = ("kademlia", "gnutella", "swim")
+"""One protocol per transport; `rumor` has a test of its own."""
 
 
 def run_printed_call(line):
@@ -27,6 +27,7 @@ def run_printed_call(line):
     run_call(plan, verb, args, 15, stay_s=float(options["--stay"][-1]))
 
 
+@pytest.mark.sockets
 @pytest.mark.slow
 @pytest.mark.parametrize(
     "protocol",
@@ -45,6 +46,7 @@ def test_command_suggested_by_the_demo_works_as_printed(protocol, capsys):
     assert capsys.readouterr().out.endswith("\n")
 
 
+@pytest.mark.sockets
 @pytest.mark.slow
 def test_suggested_rumor_command_reaches_the_cluster(capsys):
     with Cluster(

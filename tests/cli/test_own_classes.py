@@ -6,6 +6,7 @@ import pytest
 
 from p2pkit.classroom.lab_files import export
 from tests.classroom.labs.solutions import COURSE
+from tests.support.sizes import large
 
 pytestmark = [pytest.mark.sockets, pytest.mark.slow, pytest.mark.timeout(120)]
 
@@ -109,9 +110,9 @@ def start_two(protocol, start_node, p2pkit):
     ("slug", "name", "words", "result"),
     [
         ("lab0_wire", "Pinger", "ping 0 7", None),
-        ("lab1_gossip", "Repair", "publish hello --stay 1", None),
-        ("lab2_search", "Flood", "found song", 0),
-        ("lab3_chord", "Lasting", "locate 77", int),
+        large("lab1_gossip", "Repair", "publish hello --stay 1", None),
+        large("lab2_search", "Flood", "found song", 0),
+        large("lab3_chord", "Lasting", "locate 77", int),
         ("lab4_kademlia", "Kademlia", "put 77 song", None),
         ("lab5_failure_detection", "Swim", "is_down 127.0.0.1:9", False),
     ],
@@ -135,10 +136,10 @@ def test_the_solutions_of_labs_answer(
     ("listing", "words", "kind"),
     [
         ("chord", "put hello", str),
-        ("kademlia", "put hello", str),
+        large("kademlia", "put hello", str),
         ("rumor", "knows hello", bool),
-        ("flooding", "search song", list),
-        ("random-walk", "search song", list),
+        ("flooding", "search song 7 0.2", list),
+        ("random-walk", "search song 16 64 0.2", list),
     ],
 )
 def test_the_listings_answer(listing, words, kind, start_node, p2pkit):

@@ -57,6 +57,7 @@ def run(tmp_path):
     )
 
 
+@pytest.mark.slow
 def test_help_lists_a_group_without_help_and_names_a_broken_command(run):
     done = run("--help")
 

@@ -22,6 +22,8 @@ from tests.support.sizes import slow
 
 pytestmark = pytest.mark.sockets
 
+reaches_no_backend = pytest.mark.parametrize("carrier", ["virtual"])
+
 
 @pytest.fixture(params=["virtual", slow("real")])
 def carrier(request: pytest.FixtureRequest) -> str:
@@ -96,6 +98,7 @@ def test_timed_out_call_does_not_affect_later_calls(cluster: Cluster) -> None:
     assert cluster.now() - before >= 1.99
 
 
+@reaches_no_backend
 def test_unknown_method_error_lists_the_available_methods(cluster: Cluster) -> None:
     with pytest.raises(ClusterError, match=r"no method 'receive'; it has .*note, ping"):
         cluster[0].receive(("127.0.0.1", 1), b"")
@@ -200,6 +203,7 @@ def test_partition_blocks_traffic_until_healed(cluster: Cluster) -> None:
     assert cluster[0].ping(cluster[4].address) >= 0
 
 
+@reaches_no_backend
 def test_partition_rejects_a_node_in_two_groups(cluster: Cluster) -> None:
     with pytest.raises(ClusterError, match="n01 is in two groups"):
         cluster.partition([[0, 1], [1, 2]])
@@ -207,6 +211,7 @@ def test_partition_rejects_a_node_in_two_groups(cluster: Cluster) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("groups", [[], [[0, 1]], [[0, 1], []]])
+@reaches_no_backend
 def test_partition_requires_two_nonempty_groups(
     cluster: Cluster, groups: list[list[int]]
 ) -> None:
@@ -352,6 +357,7 @@ def test_settings_are_checked_before_anything_starts(carrier: str) -> None:
 
 
 @pytest.mark.slow
+@reaches_no_backend
 def test_index_error_states_the_valid_range(cluster: Cluster) -> None:
     with pytest.raises(IndexError, match="no node 6: they are numbered 0 to 5"):
         cluster[6].read()

@@ -182,6 +182,7 @@ def test_cell_definitions_work_in_messages_and_calls(relayed, case, carrier):
     assert echoes[carrier, case]
 
 
+@pytest.mark.slow
 def test_returned_object_still_sees_the_notebooks_globals(kernel):
     kernel.run("""
         SCALE = 1
@@ -196,6 +197,7 @@ def test_returned_object_still_sees_the_notebooks_globals(kernel):
     assert kernel.value("[one.scaled() for one in made]") == [2, 2]
 
 
+@pytest.mark.slow
 def test_settings_support_enums_and_postponed_annotations(kernel):
     cell = """from __future__ import annotations
 class Tuned(Settings, frozen=True):
@@ -269,6 +271,7 @@ def test_message_class_redefined_after_its_codec_raises_a_clear_error(kernel):
         kernel.run("class Hi(Message, frozen=True): pass\nold.encode(Hi())")
 
 
+@pytest.mark.slow
 def test_error_names_an_unpicklable_global(kernel):
     with pytest.raises(CellError, match=r"Locking.go uses the global variable 'guard'"):
         kernel.run("""
@@ -279,6 +282,7 @@ def test_error_names_an_unpicklable_global(kernel):
         """)
 
 
+@pytest.mark.slow
 def test_a_patch_of_a_built_in_protocol_reaches_the_hosts(kernel):
     kernel.run("""
         from p2pkit.protocols import Kademlia
@@ -343,6 +347,7 @@ def write(kernel: Kernel, name: str, version: int, more: str = "") -> None:
     kernel.run(MODULE.format(name=name, version=version, more=more))
 
 
+@pytest.mark.slow
 def test_an_edit_takes_effect_when_the_module_is_reloaded(kernel):
     write(kernel, "edited", 1)
     kernel.run("import edited, edited_limits")
@@ -353,6 +358,7 @@ def test_an_edit_takes_effect_when_the_module_is_reloaded(kernel):
     assert kernel.value("ask(edited.Mine, 'version')") == [(22, 22, 22)] * 2
 
 
+@pytest.mark.slow
 def test_the_workers_of_a_trial_run_the_loaded_code(kernel):
     write(kernel, "tried", 1)
     kernel.run("""
@@ -369,6 +375,7 @@ def test_the_workers_of_a_trial_run_the_loaded_code(kernel):
     assert found == {0: {(1, 1, 1)}, 1: {(1, 1, 1)}}
 
 
+@pytest.mark.slow
 def test_ipython_autoreload_updates_the_code_in_host_processes(kernel):
     write(kernel, "auto", 1)
     kernel.run("%load_ext autoreload\n%autoreload 1\n%aimport auto")
@@ -379,6 +386,7 @@ def test_ipython_autoreload_updates_the_code_in_host_processes(kernel):
     kernel.run("%autoreload 0")
 
 
+@pytest.mark.slow
 def test_a_module_that_cannot_be_pickled_warns_only_if_it_was_edited(kernel):
     more = "import threading\nLOCK = threading.Lock()\nclass Protocol(Protocol):\n"
     more += "    def locked(self): return LOCK.locked()"
@@ -459,6 +467,7 @@ def test_cells_without_ids_are_identified_by_their_source(fresh):
     assert fresh.value(STATES) == [False, True, True]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "keep",
     [
@@ -496,6 +505,7 @@ def test_clusters_side_by_side_keep_working(fresh):
 # Tracebacks.
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("line", "message"),
     [

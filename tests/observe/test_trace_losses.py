@@ -27,6 +27,8 @@ from p2pkit.observe.epidemic import covered
 from p2pkit.protocols import Gnutella
 from p2pkit.view import plots, series
 
+pytestmark = pytest.mark.usefixtures("classes_by_value")
+
 NODES, ROUNDS, LIMIT = 5, 20, 23  # the limit falls within a broadcast
 VIRTUAL = {"carrier": "virtual", "seed": 7, "progress": "none"}
 FIRST, CUT, LAST = bytes([0]), bytes([ROUNDS - 4]), bytes([ROUNDS - 1])

@@ -14,7 +14,11 @@ from tests.scenes.stories import Pusher, connect, final_report
 from tests.support.private_network import needs_private_network
 from tests.support.wireshark import needs_tshark, tshark
 
-pytestmark = [pytest.mark.sockets, pytest.mark.slow]
+pytestmark = [
+    pytest.mark.sockets,
+    pytest.mark.slow,
+    pytest.mark.usefixtures("classes_by_value"),
+]
 
 
 class Ball(Message, frozen=True):

@@ -25,6 +25,8 @@ from p2pkit.scenes.start import SCENES, start_scene
 from p2pkit.view.sessions.panels import node_sections
 from tests.view.command_runner import CommandRunner, await_cost, follow
 
+pytestmark = pytest.mark.usefixtures("classes_by_value")
+
 
 def call_unfollowed(cluster, verb, *args):
     """Call node 0 as a workload does, which leaves the view on its action."""
@@ -117,6 +119,7 @@ def test_each_step_of_a_walker_is_one_hop_and_its_checks_are_none():
     assert count(played, role="edge") <= 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("loss", [0, 0.3])
 @pytest.mark.parametrize("name", ["rumor", "textbook-rumor"])
 def test_a_rumor_costs_its_redundant_contacts_too_but_no_other_rumor(name, loss):
@@ -209,7 +212,7 @@ class Relay(Protocol):
 
     def __init__(self, ctx, config):
         super().__init__(ctx, config)
-        self.requests = Requests(ctx, resend_s=0.1, timeout_s=5)
+        self.requests = Requests(ctx, resend_s=0.1, timeout_s=2.5)
         self.peer, self.tags = None, []
 
     def link(self, peer):
@@ -256,7 +259,10 @@ def start_relays(cluster):
 
 @pytest.mark.parametrize(
     "backend",
-    [{"carrier": "virtual"}, pytest.param({"processes": 2}, marks=pytest.mark.sockets)],
+    [
+        {"carrier": "virtual"},
+        pytest.param({"processes": 2}, marks=[pytest.mark.sockets, pytest.mark.slow]),
+    ],
     ids=["virtual", "sockets"],
 )
 def test_only_the_messages_that_an_action_caused_are_counted(backend):

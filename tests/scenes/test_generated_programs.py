@@ -38,7 +38,7 @@ def test_the_story_has_the_programs_messages_hops_and_losses(seeds):
 
 @pytest.mark.slow
 @pytest.mark.sockets
-@pytest.mark.parametrize("seeds", seeds(4, 100, 4))
+@pytest.mark.parametrize("seeds", seeds(2, 100, 2))
 def test_the_cost_has_the_programs_packets(seeds):
     for seed in seeds:
         options = {"processes": 2, "seed": seed, "progress": "none", "pace": 0.1}

@@ -124,6 +124,7 @@ def test_an_unwatched_call_leaves_no_stale_story():
         assert director(cluster).latest_report() is None
 
 
+@pytest.mark.slow
 @pytest.mark.sockets
 def test_a_call_from_a_callback_does_not_wait_for_its_own_thread(monkeypatch):
     monkeypatch.setattr(operations, "REPLY_TIMEOUT_S", 60.0)

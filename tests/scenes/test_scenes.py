@@ -65,6 +65,7 @@ def test_scene_works_with_its_minimum_node_count(name):
         assert director(cluster).counts["operations"]
 
 
+@pytest.mark.sockets
 @pytest.mark.slow
 @pytest.mark.timeout(240)
 @pytest.mark.parametrize(
@@ -80,6 +81,7 @@ def test_a_scene_works_on_real_sockets(name):
         assert directed.tables(NODE)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["kademlia", "swim", "turn", "vivaldi"])
 def test_scene_is_deterministic_whether_or_not_tables_are_read(name):
     def digest(seed, *, reads):

@@ -13,6 +13,8 @@ from p2pkit.scenes.path_story import story_of_path
 from tests.scenes.stories import final_report, watched
 from tests.support.capturing import packets_in
 
+pytestmark = pytest.mark.usefixtures("classes_by_value")
+
 
 def numbers_in(story, pattern):
     return tuple(map(int, re.search(pattern, story.sentence).groups()))

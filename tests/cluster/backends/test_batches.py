@@ -15,7 +15,7 @@ from p2pkit.core import ClusterError, ControlLost, Joined, Protocol
 from tests.support.leaks import until
 from tests.support.pinger import Pinger
 
-pytestmark = pytest.mark.sockets
+pytestmark = [pytest.mark.sockets, pytest.mark.usefixtures("classes_by_value")]
 
 
 class Echo(Protocol):
@@ -75,6 +75,7 @@ def test_a_result_never_arrives_before_its_trace(cluster: Cluster) -> None:
     assert all(traced)
 
 
+@pytest.mark.slow
 def test_a_result_does_not_wait_for_a_later_call(cluster: Cluster) -> None:
     cluster.begin(0, "idle")
     earlier = cluster.begin(0, "block", 0.2)
@@ -83,12 +84,14 @@ def test_a_result_does_not_wait_for_a_later_call(cluster: Cluster) -> None:
     assert earlier.result(30) is None
 
 
+@pytest.mark.slow
 def test_a_result_does_not_wait_for_many_slow_handlers(cluster: Cluster) -> None:
     cluster.begin(0, "idle")
 
     assert cluster[2].slow_down(5, timeout_s=30) is None
 
 
+@pytest.mark.slow
 def test_an_unsendable_result_fails_alone(cluster: Cluster) -> None:
     calls = [(0, "lock", ()), *echoes(40)]
 
@@ -98,6 +101,7 @@ def test_an_unsendable_result_fails_alone(cluster: Cluster) -> None:
     assert results == list(range(40))
 
 
+@pytest.mark.slow
 def test_a_malformed_batch_starts_no_call(cluster: Cluster) -> None:
     with pytest.raises(TypeError, match="node, method, arguments"):
         cluster.call_many([*echoes(40), (0, "echo")])
@@ -105,6 +109,7 @@ def test_a_malformed_batch_starts_no_call(cluster: Cluster) -> None:
     assert not len(cluster.run.history)
 
 
+@pytest.mark.slow
 def test_a_host_that_dies_in_a_batch_fails_only_its_calls(cluster: Cluster) -> None:
     calls = echoes(200)
     calls[101] = (1, "exit", ())
@@ -140,6 +145,7 @@ def test_a_host_killed_in_a_batch_keeps_the_results_that_it_sent(
     assert returned <= {record.event.neighbors for record in cluster.trace.of(Joined)}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("carrier", ["real", "virtual"])
 def test_eight_threads_find_their_results_in_the_trace_and_the_history(
     carrier: str,
@@ -159,6 +165,7 @@ def test_eight_threads_find_their_results_in_the_trace_and_the_history(
         assert len(cluster.history) == 320
 
 
+@pytest.mark.slow
 def test_an_interrupted_batch_starts_no_more_calls(cluster: Cluster) -> None:
     history = cluster.run.history
 

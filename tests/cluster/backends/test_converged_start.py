@@ -100,6 +100,7 @@ def test_a_pasted_listing_starts_converged(name, caplog):
     assert not caplog.text
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_file", [False, True])
 @pytest.mark.parametrize(
     ("old", "new", "name"),

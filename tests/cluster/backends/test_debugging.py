@@ -8,14 +8,16 @@ import pytest
 from jupyter_client.manager import start_new_kernel
 
 from p2pkit import Cluster
+from p2pkit.cluster.backends import stalls
 from p2pkit.core import RequestTimeout
 from tests.support.pinger import Pinger
 
-pytestmark = pytest.mark.sockets
+pytestmark = [pytest.mark.sockets, pytest.mark.usefixtures("classes_by_value")]
 
 
 class Buggy(Pinger):
     def block_until(self, path: str) -> None:
+        stalls.CHECK_S = 0.1  # in this host, so that it notices sooner
         self.ctx.after(0, lambda: wait_for_file(path))
 
     def answer(self) -> int:
@@ -109,6 +111,7 @@ def test_stopping_a_slow_node_saves_its_state(tmp_path: Path) -> None:
         assert cluster.run.by_name["n01"].disk == b"state"
 
 
+@pytest.mark.slow
 def test_an_interrupted_close_ends_the_hosts_and_saves_the_trace(
     tmp_path: Path, monkeypatch
 ) -> None:
@@ -126,6 +129,7 @@ def test_an_interrupted_close_ends_the_hosts_and_saves_the_trace(
     assert (tmp_path / "trace.msgpack").exists()
 
 
+@pytest.mark.slow
 def test_a_breakpoint_in_a_host_says_to_use_virtual_time(monkeypatch) -> None:
     monkeypatch.delenv("PYTHONBREAKPOINT", raising=False)
     with (

@@ -42,6 +42,7 @@ class Starter(Pinger):
         return subprocess.Popen(["setsid", "sleep", "1000"]).pid
 
 
+@pytest.mark.slow
 def test_process_started_by_a_node_exits_with_the_cluster() -> None:
     with Cluster(Starter, nodes=1, seed=7) as cluster:
         left = [psutil.Process(cluster[0].start())]

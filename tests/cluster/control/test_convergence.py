@@ -10,21 +10,33 @@ from p2pkit.cluster.control import convergence
 from p2pkit.core import ClusterError
 from p2pkit.core.description import Description, State
 from p2pkit.protocols import PROTOCOLS, Kademlia
+from tests.support.sizes import thorough
 
 VIRTUAL = {"carrier": "virtual", "seed": 7}
 PATH = [(0, 1), (1, 2), (2, 3)]
-THOROUGH = [pytest.mark.slow, pytest.mark.thorough]
+ON_SOCKETS = [pytest.mark.slow, pytest.mark.sockets]
+ONE_OF_EACH_FAMILY = {
+    "kademlia",
+    "textbook-chord",
+    "rumor",
+    "gnutella",
+    "textbook-random-walk",
+}
 
 
-@pytest.mark.parametrize("name", OPERATIONS)
+def cases_of(name):
+    size = [] if name in ONE_OF_EACH_FAMILY else [thorough]
+    return [
+        (name, "virtual", "own", 12),
+        pytest.param(name, "virtual", "shared", 12, marks=pytest.mark.slow),
+        pytest.param(name, "real", "shared", 5, marks=ON_SOCKETS + size),
+        pytest.param(name, "real", None, 12, marks=[*ON_SOCKETS, thorough]),
+    ]
+
+
 @pytest.mark.parametrize(
-    ("carrier", "addresses", "nodes"),
-    [
-        ("virtual", "own", 12),
-        ("virtual", "shared", 12),
-        pytest.param("real", "shared", 5, marks=pytest.mark.slow),
-        pytest.param("real", None, 12, marks=THOROUGH),
-    ],
+    ("name", "carrier", "addresses", "nodes"),
+    [case for name in OPERATIONS for case in cases_of(name)],
 )
 def test_core_classes_work_after_each_fault(name, carrier, addresses, nodes):
     options = {"carrier": carrier, "addresses": addresses, "seed": 7}
@@ -53,6 +65,7 @@ def test_textbook_chord_survives_simultaneous_restarts(seed):
         assert check.ring(ring.wait_ready())
 
 
+@pytest.mark.slow
 @pytest.mark.filterwarnings("ignore:the overlay is not the topology")
 @pytest.mark.parametrize("topology", ["complete", "ring", "tree"])
 @pytest.mark.parametrize("seed", range(3))
@@ -68,6 +81,7 @@ def test_textbook_chord_nodes_join_through_each_other_without_a_timeout(topology
         assert check.ring(ring.wait_ready())
 
 
+@pytest.mark.slow
 def test_two_rings_are_named_and_restarting_one_merges_them():
     with Cluster(textbook.Chord, 7, **VIRTUAL) as ring:
         with ring.wait_ready().partition([range(4), range(4, 7)]):
@@ -88,7 +102,7 @@ def impatient(monkeypatch):
 @pytest.mark.usefixtures("impatient")
 @pytest.mark.parametrize(
     ("carrier", "delay_s"),
-    [("virtual", 200), pytest.param("real", 1.5, marks=pytest.mark.slow)],
+    [("virtual", 200), pytest.param("real", 1.5, marks=ON_SOCKETS)],
 )
 def test_a_slow_timer_still_repairs_a_stalled_overlay(carrier, delay_s):
     class Late(textbook.Flooding):
@@ -99,6 +113,7 @@ def test_a_slow_timer_still_repairs_a_stalled_overlay(carrier, delay_s):
         assert check.connected(cluster.wait_ready())
 
 
+@pytest.mark.sockets
 @pytest.mark.slow
 @pytest.mark.usefixtures("impatient")
 def test_on_sockets_a_stall_ends_the_wait_unless_a_step_is_pending():
@@ -112,6 +127,7 @@ def test_on_sockets_a_stall_ends_the_wait_unless_a_step_is_pending():
         assert check.connected(cluster.wait_ready())
 
 
+@pytest.mark.sockets
 @pytest.mark.slow
 @pytest.mark.usefixtures("impatient")
 @pytest.mark.parametrize("rounds", [3, 1000], ids=["stalled", "too few rounds"])
@@ -138,10 +154,12 @@ def test_maintenance_that_waits_for_the_clock_is_explained_and_awaited(
     assert caplog.text.count("n01, n02, n03 have no live neighbor") == 1
 
 
+@pytest.mark.sockets
 @pytest.mark.slow
 @pytest.mark.usefixtures("impatient")
 @pytest.mark.filterwarnings("ignore:the overlay is not the topology")
-def test_on_sockets_a_listing_is_given_up_despite_its_timers():
+def test_on_sockets_a_listing_is_given_up_despite_its_timers(monkeypatch):
+    monkeypatch.setattr(convergence, "SPLIT_STALL_ROUNDS", 1)  # each waits for timeouts
     with Cluster(textbook.Chord, processes=1, topology=[(0, 1), (1, 2)]) as ring:
         ring.kill([0, 1, 2])
         ring.restart([0, 2])

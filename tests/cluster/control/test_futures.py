@@ -27,8 +27,9 @@ from p2pkit.core import (
     Protocol,
     RequestTimeout,
 )
+from tests.support.sizes import slow
 
-pytestmark = pytest.mark.sockets
+pytestmark = [pytest.mark.sockets, pytest.mark.usefixtures("classes_by_value")]
 
 
 class Note(Message, frozen=True):
@@ -58,7 +59,7 @@ class Worker(Protocol):
         raise P2PError("no")
 
 
-@pytest.fixture(params=["virtual", "real"])
+@pytest.fixture(params=["virtual", slow("real")])
 def cluster(request):
     with Cluster(Worker, 3, 1, seed=1, carrier=request.param) as started:
         yield started

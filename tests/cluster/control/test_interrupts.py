@@ -20,6 +20,8 @@ from p2pkit.scenes.start import start_scene
 from p2pkit.sim import Simulation, _interrupts
 from p2pkit.view.sessions.controller import Clock
 
+pytestmark = pytest.mark.usefixtures("classes_by_value")
+
 KIT = {name: PROTOCOLS[name] for name in BUILT_IN} | {
     f"textbook {name}": getattr(textbook, name) for name in textbook.__all__
 }
@@ -65,6 +67,7 @@ def digests(cluster):
     return cluster.run.carrier.state(), cluster.trace.digest(), len(cluster.alive)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", KIT)
 def test_a_run_interrupted_ten_times_has_the_digest_of_an_uninterrupted_one(name):
     with small_scene(KIT[name]) as whole, small_scene(KIT[name]) as cluster:

@@ -37,6 +37,7 @@ def digest(watched: bool) -> tuple[str, int]:
         return cluster.trace.digest(), wire
 
 
+@pytest.mark.slow
 def test_a_virtual_run_is_the_same_when_it_is_watched() -> None:
     assert digest(watched=True) == digest(watched=False)
 

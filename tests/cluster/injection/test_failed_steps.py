@@ -10,7 +10,7 @@ from p2pkit.core import (
 from p2pkit.harness import Step, Trial
 from tests.cluster.quiet import Quiet
 
-pytestmark = pytest.mark.sockets
+pytestmark = [pytest.mark.sockets, pytest.mark.usefixtures("classes_by_value")]
 
 
 class Unrestartable(Quiet):
@@ -29,6 +29,7 @@ class BuggySave(Quiet):
         return b"%d" % int(b"disk")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("carrier", ["virtual", "real"])
 def test_a_restart_that_fails_is_raised_once(carrier: str) -> None:
     with Cluster(Unrestartable, 2, 1, carrier=carrier) as cluster:

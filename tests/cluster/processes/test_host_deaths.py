@@ -17,8 +17,9 @@ from p2pkit.cluster.processes.launcher import SpawnLauncher
 from p2pkit.cluster.processes.wire import HostStartup
 from p2pkit.core import ClusterError, Message, MsgpackCodec, Protocol, SpawnFailed
 from tests.support.leaks import hosts_of, until
+from tests.support.sizes import slow
 
-pytestmark = pytest.mark.sockets
+pytestmark = [pytest.mark.sockets, pytest.mark.usefixtures("classes_by_value")]
 
 
 class Note(Message, frozen=True):
@@ -44,7 +45,7 @@ class Mortal(Protocol):
         sys.stdout.write("x" * chars)
 
 
-@pytest.fixture(params=["fork", "spawn"])
+@pytest.fixture(params=["fork", slow("spawn")])
 def cluster(request):
     launcher = SpawnLauncher() if request.param == "spawn" else None
     with Cluster(Mortal, 4, 2, launcher=launcher) as started:
@@ -74,6 +75,7 @@ def test_the_next_call_reports_a_killed_host_once(cluster, caplog):
         cluster[3].pid()
 
 
+@pytest.mark.slow
 def test_a_host_that_exits_gives_its_status_and_no_line_of_another_host(cluster):
     cluster[0].note()
     node = cluster[1]
@@ -86,6 +88,7 @@ def test_a_host_that_exits_gives_its_status_and_no_line_of_another_host(cluster)
     assert "all is well" not in str(caught.value)
 
 
+@pytest.mark.slow
 def test_a_kill_and_a_close_are_not_reported(caplog):
     with Cluster(Mortal, 2, 2) as cluster:
         cluster.kill(1)
@@ -94,6 +97,7 @@ def test_a_kill_and_a_close_are_not_reported(caplog):
     assert not caplog.messages
 
 
+@pytest.mark.slow
 def test_a_killed_supervisor_is_named():
     with Cluster(Mortal, 2, 1) as cluster:
         node = cluster[0]
@@ -105,6 +109,7 @@ def test_a_killed_supervisor_is_named():
                 call()
 
 
+@pytest.mark.slow
 def test_a_restart_names_a_temporary_folder_that_was_cleaned(cluster):
     shutil.rmtree(cluster.run.carrier._controller.log.parent)
     lose_host_1(cluster)
@@ -114,6 +119,7 @@ def test_a_restart_names_a_temporary_folder_that_was_cleaned(cluster):
     assert cluster[0].pid()
 
 
+@pytest.mark.slow
 def test_a_restart_names_a_lack_of_file_descriptors(cluster):
     resource = pytest.importorskip("resource")
     lose_host_1(cluster)
@@ -129,6 +135,7 @@ def test_a_restart_names_a_lack_of_file_descriptors(cluster):
     assert cluster[1].pid()
 
 
+@pytest.mark.slow
 def test_output_that_is_cut_says_how_much(cluster, capsys):
     cluster[0].say(MAX_STDOUT_CHARS)
     assert capsys.readouterr().out == "x" * MAX_STDOUT_CHARS

@@ -121,6 +121,7 @@ def test_a_librarys_objects_stay_themselves(cell, carrier):
         assert not node.holds("OPTIONS", cell["OPTIONS"])  # the node might change it
 
 
+@pytest.mark.slow
 @pytest.mark.sockets
 def test_edits_of_a_librarys_objects_reach_the_hosts(cell):
     exec(EDITS, cell)
@@ -156,6 +157,7 @@ class Sharing(Peer):
 """
 
 
+@pytest.mark.slow
 @pytest.mark.sockets
 def test_an_edited_object_still_shares_its_parts(cell):
     exec(SHARING, cell)
@@ -164,6 +166,7 @@ def test_an_edited_object_still_shares_its_parts(cell):
         assert cluster[0].shares() == [True] * 4
 
 
+@pytest.mark.slow
 @pytest.mark.sockets
 def test_sentinels_of_a_module_outside_site_packages_stay_themselves(
     tmp_path, monkeypatch

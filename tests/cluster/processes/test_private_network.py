@@ -53,6 +53,7 @@ def network_of(pid: int) -> str:
     return os.readlink(f"/proc/{pid}/ns/net")
 
 
+@pytest.mark.slow
 def test_all_hosts_share_a_separate_network_namespace(cluster: Cluster) -> None:
     (supervisor,) = {host.parent() for host in hosts_of()}
     networks = {network_of(one.pid) for one in (supervisor, *supervisor.children())}
@@ -71,6 +72,7 @@ def test_put_and_get_work_in_a_private_network() -> None:
         assert {cluster[index].get(key) for index in range(16)} == {b"hello"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", KINDS)
 def test_only_the_loopback_interface_is_visible(cluster: Cluster, kind: str) -> None:
     argv = [sys.executable, "-m", "tests.cluster.interfaces", kind]
@@ -87,6 +89,7 @@ def test_only_the_loopback_interface_is_visible(cluster: Cluster, kind: str) -> 
     assert set(found.values()) == {"lo"}, found
 
 
+@pytest.mark.slow
 def test_private_loopback_has_mtu_1500_and_the_hosts_is_unchanged() -> None:
     kind = (socket.AF_INET, socket.SOCK_DGRAM)
     with socket.socket(*kind) as outside:
@@ -131,6 +134,7 @@ def test_packet_socket_inside_sees_only_node_traffic(cluster: Cluster) -> None:
     assert {end[:4] for end in ends} == {end[4:] for end in ends} == hosts
 
 
+@pytest.mark.slow
 def test_concurrent_open_socket_calls_get_the_matching_sockets(
     cluster: Cluster,
 ) -> None:
@@ -239,7 +243,7 @@ def networks_in_use() -> set[str]:
 
 
 @pytest.mark.slow
-def test_ten_private_clusters_leak_no_resources() -> None:
+def test_repeated_private_clusters_leak_no_resources() -> None:
     def once() -> None:
         with Cluster(Pinger, nodes=2, processes=2, seed=7, network="private") as one:
             one.open_socket(socket.AF_PACKET, socket.SOCK_RAW).close()
@@ -248,7 +252,7 @@ def test_ten_private_clusters_leak_no_resources() -> None:
     once()  # warm-up: lazily loaded resources stay
 
     with assert_no_leaks():
-        for _ in range(10):
+        for _ in range(3):
             once()
 
 

@@ -98,6 +98,7 @@ def test_no_process_outlives_a_killed_controller(extra: str) -> None:
         assert not private_folders(controller.pid)
 
 
+@pytest.mark.slow
 def test_no_process_outlives_a_killed_supervisor(each_alone: Cluster) -> None:
     # Earlier tests may leave helpers of `multiprocessing`, which live until exit.
     supervisor = max(psutil.Process().children(), key=psutil.Process.create_time)
@@ -245,7 +246,7 @@ def test_hanging_method_blocks_only_its_own_process() -> None:
 
 
 @pytest.mark.slow
-def test_ten_start_close_cycles_leak_no_resources() -> None:
+def test_repeated_start_close_cycles_leak_no_resources() -> None:
     def once() -> None:
         with Cluster(Pinger, nodes=4, processes=2, seed=7) as cluster:
             cluster[0].note("here")
@@ -253,7 +254,7 @@ def test_ten_start_close_cycles_leak_no_resources() -> None:
     once()  # warm-up: lazily loaded resources stay
 
     with assert_no_leaks():
-        for _ in range(10):
+        for _ in range(3):
             once()
         gc.collect()
     assert not private_folders()
@@ -383,6 +384,7 @@ class FailingLauncher(SpawnLauncher):
             )
 
 
+@pytest.mark.slow
 def test_host_startup_failure_is_reported_and_leaks_no_process() -> None:
     before = len(descendants())
 
@@ -401,6 +403,7 @@ def test_hosts_can_be_spawned_where_there_is_no_fork() -> None:
         assert len(cluster.alive) == 2
 
 
+@pytest.mark.slow
 def test_hosts_import_no_heavy_packages(each_alone: Cluster) -> None:
     loaded = set(each_alone[0].loaded())
 

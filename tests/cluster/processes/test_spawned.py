@@ -86,6 +86,7 @@ def test_program_inherits_env_and_cwd_by_default(
     assert program.lines() == ["of ours", str(tmp_path)]
 
 
+@pytest.mark.slow
 def test_wait_line_returns_the_matching_line_or_times_out(cluster: Cluster) -> None:
     with cluster.spawn(["sh", "-c", "echo up; echo ready; cat; sleep 1000"]) as one:
         assert one.wait_line("read", 20) == "ready"
@@ -113,6 +114,7 @@ def test_unterminated_last_line_is_kept_exactly_once() -> None:
     assert list(written.lines) == ["first", "last"]
 
 
+@pytest.mark.slow
 def test_output_is_bounded_and_keeps_the_latest_lines(cluster: Cluster) -> None:
     code = "for i in range(30_000): print(i)\nprint('x' * 25_000, end='')"
 
@@ -148,6 +150,7 @@ def test_kill_reaches_descendants_outside_the_process_group(cluster: Cluster) ->
     until(lambda: program.is_gone, limit_s=5)
 
 
+@pytest.mark.slow
 def test_daemon_outlives_its_parent_but_not_the_cluster() -> None:
     with Cluster(Pinger, nodes=1, seed=7) as cluster:
         program = cluster.spawn(["sh", "-c", "setsid sleep 1000 & echo $!"])

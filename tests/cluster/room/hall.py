@@ -1,13 +1,14 @@
 """Rooms with guests in the test's own process, and a guest that writes raw frames."""
 
 import socket
+import sys
 import time
 from contextlib import ExitStack, contextmanager
 
 import msgspec
 
 from p2pkit import Guest, Room, __version__
-from p2pkit.cluster.room import admission, frames, tls
+from p2pkit.cluster.room import admission, frames, server, tls
 from p2pkit.core import parse_address
 
 NAMES = "Ada", "Ben", "Cleo", "Dev", "Eli", "Fay", "Gus", "Hana"
@@ -35,6 +36,20 @@ class Hall:
 
     def until(self, condition):
         self.room.wait_until(lambda _: condition(), timeout_s=LIMIT_S)
+
+    def set_in_server(self, module, name, value):
+        """Set a constant in the process that runs the room's server."""
+        arguments = module.__name__, name, value
+        node = self.room[-1].name
+        self.room.run.hosts.request(0, "apply", node, _set_constant, arguments)
+
+    def allow_quick_returns(self):
+        """Shorten the time that must pass between two arrivals of one student."""
+        self.set_in_server(server, "REJOIN_S", 0.1)
+
+
+def _set_constant(_protocol, module, name, value):
+    setattr(sys.modules[module], name, value)
 
 
 @contextmanager

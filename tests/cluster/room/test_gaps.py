@@ -22,7 +22,11 @@ from p2pkit.core import (
 from tests.cluster.room.hall import NAMES, hall_of
 from tests.cluster.room.relay import Relay
 
-pytestmark = [pytest.mark.sockets, pytest.mark.slow]
+pytestmark = [
+    pytest.mark.sockets,
+    pytest.mark.slow,
+    pytest.mark.usefixtures("classes_by_value"),
+]
 
 
 class Note(Message, frozen=True):
@@ -70,6 +74,7 @@ def short_waits(monkeypatch):
 @pytest.fixture
 def hall():
     with hall_of(Diary, 2) as hall:
+        hall.allow_quick_returns()
         yield hall
 
 
@@ -393,6 +398,7 @@ def test_random_gaps_kills_and_reruns_leave_each_student_one_seat(
     rng = random.Random(seed)
     students = ["Ada", "Ben", "Cleo"]
     with hall_of(Diary, 4) as hall, ExitStack() as stack:
+        hall.allow_quick_returns()
         room = hall.room
         links = {student: stack.enter_context(Relay(room)) for student in students}
         guests = {}

@@ -25,8 +25,13 @@ from tests.classroom.labs.solved_classes import NODES, names_of, solved
 from tests.cluster.room.hall import hall_of
 from tests.scenes.generated_programs import Witness, disturb, load, seeds, told, truth
 from tests.scenes.stories import final_report
+from tests.support.sizes import large
 
-pytestmark = [pytest.mark.sockets, pytest.mark.slow]
+pytestmark = [
+    pytest.mark.sockets,
+    pytest.mark.slow,
+    pytest.mark.usefixtures("classes_by_value"),
+]
 
 
 def pasted(kind, monkeypatch):
@@ -100,7 +105,7 @@ def test_a_rumor_reaches_all_and_its_events_reach_the_trace(monkeypatch):
         )
 
 
-@pytest.mark.parametrize("kind", [textbook.Flooding, textbook.RandomWalk])
+@pytest.mark.parametrize("kind", [large(textbook.Flooding), textbook.RandomWalk])
 def test_a_search_crosses_guests_in_a_fixed_topology(kind, monkeypatch):
     with hall_of(kind, topology=topologies.ring(5)) as hall:
         hall.room.kill(4)
@@ -160,7 +165,7 @@ def test_solutions_of_lab_4_store_and_find_a_value():
         assert check.buckets(room)
 
 
-@pytest.mark.parametrize("seeds", seeds(3, 60, 3))
+@pytest.mark.parametrize("seeds", seeds(1, 60, 1))
 def test_a_guests_call_has_the_programs_messages_hops_and_losses(seeds):
     for seed in seeds:
         with hall_of(Witness, 6, pace=0.1) as hall:

@@ -41,6 +41,8 @@ from tests.classroom.labs.solved_classes import solved
 from tests.cluster.room.hall import RawGuest, hall_of
 from tests.cluster.room.machine import Loops, Machine, Noted, open_room, read_room
 
+pytestmark = pytest.mark.usefixtures("classes_by_value")
+
 KADEMLIA = textbook.Kademlia
 
 
@@ -321,6 +323,7 @@ class Fuzzer:
 @pytest.mark.timeout(1200)
 def test_fuzzed_frames_leave_the_room_running_in_bounded_memory(connections, caplog):
     with hall_of(KADEMLIA, 12) as hall, hall.room.frames() as feed:
+        hall.allow_quick_returns()
         room = hall.room
         ada, ben = hall.fill(KADEMLIA, KADEMLIA)
         key = ada.put("a song")

@@ -19,7 +19,11 @@ from p2pkit.core import (
 )
 from tests.cluster.room.hall import hall_of
 
-pytestmark = [pytest.mark.sockets, pytest.mark.slow]
+pytestmark = [
+    pytest.mark.sockets,
+    pytest.mark.slow,
+    pytest.mark.usefixtures("classes_by_value"),
+]
 
 
 class Note(Message, frozen=True):
@@ -224,6 +228,7 @@ def test_she_gets_her_seat_back_after_an_edit_even_in_a_locked_room(hall):
 
 
 def test_the_code_alone_cannot_take_a_seat(hall, laptop):
+    hall.allow_quick_returns()
     ada = hall.join("Ada")
     ada.close()
     hall.until(lambda: hall.room["Ada"].state == "dead")
@@ -341,6 +346,7 @@ def test_a_second_room_at_an_address_says_what_to_do(hall):
 def test_a_faulty_class_crashes_only_its_node_and_only_she_is_told(
     hall, kind, why, caplog
 ):
+    hall.allow_quick_returns()
     ada, ben, cleo = hall.fill(kind, Writer, Writer)
 
     ben.write("Ada", "boom")
@@ -368,6 +374,7 @@ def test_a_steady_flood_is_slowed_and_its_victim_keeps_her_seat(hall, caplog):
 def test_a_silent_laptop_is_a_crashed_node_and_is_told_so(hall):
     raw = hall.raw()
     raw.send(frames.Answer([frames.Returned(raw.take_seat().call, b"\xc0")]))
+    hall.set_in_server(frames, "HEARTBEAT_S", 0.1)
 
     assert "has not answered" in raw.reason()
     hall.until(lambda: hall.room["Raw"].state == "dead")

@@ -124,6 +124,7 @@ def test_every_guest_finds_every_guests_value(wifi, listing, oracle, settings):
     assert results == [values] * len(values)
 
 
+@pytest.mark.thorough
 def test_a_rumor_reaches_all(wifi):
     _, ben, *_ = fill(wifi, "Rumor", 5, k=100, round_s=0.05)
 
@@ -132,9 +133,8 @@ def test_a_rumor_reaches_all(wifi):
     until(lambda: all(wifi.lecturer.run(call_all, "knows", rumor)))
 
 
-@pytest.mark.parametrize(
-    "listing", [pytest.param("Flooding", marks=pytest.mark.thorough), "RandomWalk"]
-)
+@pytest.mark.thorough
+@pytest.mark.parametrize("listing", ["Flooding", "RandomWalk"])
 def test_a_search_crosses_guests(wifi, listing):
     _, ben, _, dev = fill(wifi, listing, topology=topologies.ring(4))
     dev.share("birch.mp3")
@@ -174,6 +174,7 @@ def test_the_solution_of_lab_3_forms_a_ring(wifi):
     assert owners == [ids] * len(owners)
 
 
+@pytest.mark.thorough
 def test_the_solution_of_lab_4_stores_and_finds_a_value(wifi):
     ada, *others = fill(wifi, "lab4_kademlia", 6, k=2)
     wifi.lecturer.run(converge, "buckets")

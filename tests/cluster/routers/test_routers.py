@@ -28,9 +28,11 @@ needs_routers = pytest.mark.skipif(bool(REFUSED), reason=REFUSED)
 needs_coturn = pytest.mark.skipif(
     not shutil.which("turnutils_uclient"), reason="apt install coturn"
 )
+VIRTUAL = {"carrier": "virtual"}
+SOCKETS = {"network": "private"}
 CARRIERS = [
-    pytest.param({"carrier": "virtual"}, id="virtual"),
-    pytest.param({"network": "private"}, id="sockets", marks=needs_routers),
+    pytest.param(VIRTUAL, id="virtual"),
+    pytest.param(SOCKETS, id="sockets", marks=needs_routers),
 ]
 both = pytest.mark.parametrize("where", CARRIERS)
 UNPUNCHABLE_PAIRS = ({"symmetric"}, {"symmetric", "port-restricted"})
@@ -197,8 +199,21 @@ def test_nodes_can_share_a_nat_and_restart_behind_it(where):
 
 
 @pytest.mark.slow
-@both
-@pytest.mark.parametrize(("seeder", "traversal"), [(5, True), (0, False)])
+@pytest.mark.parametrize(
+    ("where", "seeder", "traversal"),
+    [
+        pytest.param(VIRTUAL, 5, True, id="virtual"),
+        pytest.param(VIRTUAL, 0, False, id="virtual, no traversal"),
+        pytest.param(SOCKETS, 5, True, id="sockets", marks=needs_routers),
+        pytest.param(
+            SOCKETS,
+            0,
+            False,
+            id="sockets, no traversal",
+            marks=[needs_routers, thorough],
+        ),
+    ],
+)
 def test_swarm_shares_a_file_across_nats(where, seeder, traversal):
     data, routers = Random(7).randbytes(100_000), {"symmetric": 2 / 3}
     with Cluster(

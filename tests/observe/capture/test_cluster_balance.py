@@ -149,6 +149,7 @@ def test_strict_capture_raises_on_packet_loss(cluster, source, tmp_path):
     assert path.exists()
 
 
+@pytest.mark.slow
 def test_a_node_cannot_be_tapped_twice(cluster):
     with (
         cluster.capture(source="tap"),

@@ -38,6 +38,7 @@ def results(packets):
     return [one.to_csv() for one in tables], texts, packets.data(-1), repr(packets)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_note", [True, False])
 @pytest.mark.parametrize("max_memory_bytes", [0, contents.MAX_MEMORY_BYTES])
 @pytest.mark.parametrize("change", CHANGES)

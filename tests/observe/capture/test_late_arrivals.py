@@ -9,6 +9,7 @@ from p2pkit.core import CaptureError
 from p2pkit.faults import Always, Turnover
 from p2pkit.protocols import Kademlia
 from tests.support.capturing import packet_socket
+from tests.support.sizes import large
 
 pytestmark = [pytest.mark.sockets, pytest.mark.slow]
 
@@ -23,10 +24,16 @@ def turn_over(cluster):
         cluster.wait_until(lambda _: set(cluster.addresses) != before)
 
 
-@pytest.mark.parametrize("arrive", [add, turn_over])
 @pytest.mark.parametrize(
-    ("source", "addresses", "has_gap"),
-    [("ring", "shared", True), ("ring", "own", False), ("tap", "shared", False)],
+    ("arrive", "source", "addresses", "has_gap"),
+    [
+        (add, "ring", "shared", True),
+        (add, "ring", "own", False),
+        (add, "tap", "shared", False),
+        (turn_over, "ring", "shared", True),
+        large(turn_over, "ring", "own", False),
+        large(turn_over, "tap", "shared", False),
+    ],
 )
 def test_a_port_filter_reports_late_nodes(arrive, source, addresses, has_gap, caplog):
     if source == "ring":

@@ -124,6 +124,7 @@ def test_full_disk_keeps_the_packets_already_written(path, say):
     assert report.unsaved > 0
 
 
+@pytest.mark.slow
 def test_file_is_finalized_after_the_recorder_is_killed(path, say):
     recording = record(path)
 
@@ -140,6 +141,7 @@ def test_file_is_finalized_after_the_recorder_is_killed(path, say):
     assert (report.seen, report.dropped, report.unsaved) == (150, 0, 50)
 
 
+@pytest.mark.slow
 def test_unresponsive_recorder_is_killed_and_its_file_is_finalized(
     path, say, monkeypatch
 ):
@@ -157,6 +159,7 @@ def test_unresponsive_recorder_is_killed_and_its_file_is_finalized(
     )
 
 
+@pytest.mark.slow
 def test_close_kills_a_hung_recorder_and_finalizes_its_file(path, say, monkeypatch):
     monkeypatch.setattr(recordings, "CLOSE_TIMEOUT_S", 0.2)
     recording = record(path)
@@ -172,6 +175,7 @@ def test_close_kills_a_hung_recorder_and_finalizes_its_file(path, say, monkeypat
     assert b"n00 > n01" in path.read_bytes()
 
 
+@pytest.mark.slow
 def test_missing_interface_raises_capture_error(path):
     sock = packet_socket()
     recording = Recording(sock, empty_capture(path), "nowhere0", NODES, 1 << 20)
@@ -181,6 +185,7 @@ def test_missing_interface_raises_capture_error(path):
     recording.close()
 
 
+@pytest.mark.slow
 def test_recording_leaks_no_file_descriptors_or_processes(path, say):
     before = psutil.Process().num_fds(), psutil.Process().children()
 

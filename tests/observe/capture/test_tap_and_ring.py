@@ -16,7 +16,7 @@ from p2pkit.observe.capture.recording import Recording
 from p2pkit.protocols import Kademlia, Swim
 from p2pkit.protocols.gnutella import Gnutella
 from tests.support.capturing import packet_socket, packets_in
-from tests.support.sizes import thorough
+from tests.support.sizes import large, thorough
 
 pytestmark = pytest.mark.sockets
 
@@ -119,8 +119,15 @@ def restart_some(cluster):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("addresses", ["own", "shared"])
-@pytest.mark.parametrize("protocol", [Gnutella, Swim])
+@pytest.mark.parametrize(
+    ("protocol", "addresses"),
+    [
+        (Gnutella, "own"),
+        (Swim, "shared"),
+        large(Gnutella, "shared"),
+        large(Swim, "own"),
+    ],
+)
 def test_streams_carry_the_same_bytes_in_each_direction(both, protocol, addresses):
     files = both(protocol, restart_some, addresses=addresses)
 
@@ -143,4 +150,4 @@ def test_tap_and_ring_agree_for_an_ordinary_user(ordinary_user):
 
     report = ordinary_user.pytest(__file__, "-k", "private and not ordinary")
 
-    assert "6 passed" in report
+    assert "4 passed" in report

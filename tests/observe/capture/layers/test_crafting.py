@@ -69,6 +69,7 @@ def test_message_without_headers_is_answered(cluster: Any) -> None:
     assert answer.t == b"aa"
 
 
+@pytest.mark.slow
 def test_sr1_returns_none_without_a_reply(cluster: Any) -> None:
     error = KRPC(y="e", e=[201, b"no"])
 
@@ -200,6 +201,7 @@ def test_send_packet_accepts_a_generator(private: Any) -> None:
     assert private.send_packet((ping() for _ in range(3)), node=1) == 3
 
 
+@pytest.mark.slow
 def test_sniffer_stops_after_count_packets(cluster: Any) -> None:
     """The sniffer sees both a request and the node's reply."""
     if cluster.network == "host":
@@ -218,6 +220,7 @@ def test_sniffer_stops_after_count_packets(cluster: Any) -> None:
     assert cluster.sniff(timeout_s=0.1, lfilter=lambda _: False).res == []
 
 
+@pytest.mark.slow
 def test_swim_node_answers_ping_and_push_pull() -> None:
     with Cluster(Swim, 3, 1, seed=7, progress="none") as cluster:
         cluster.wait_ready()
@@ -230,6 +233,7 @@ def test_swim_node_answers_ping_and_push_pull() -> None:
     assert len(table.States) == 3
 
 
+@pytest.mark.slow
 def test_gnutella_servent_answers_handshake_and_ping() -> None:
     with Cluster(Gnutella, 3, 1, seed=7, progress="none") as cluster:
         cluster.wait_ready()

@@ -113,6 +113,7 @@ def test_bindings_are_removed_when_capture_is_collected(tmp_path: Path) -> None:
     assert UDP.payload_guess == before
 
 
+@pytest.mark.slow
 def test_capture_without_metadata_has_layers_for_the_dht_only(tmp_path: Path) -> None:
     packets = write_capture(tmp_path / "a.pcapng", None, [DATAGRAMS[0], b"junk"])
 

@@ -97,6 +97,7 @@ def test_a_filter_selects_packets(cluster):
     assert len(tcp.results) == 0
 
 
+@pytest.mark.slow
 @needs_libpcap
 def test_a_filter_admits_no_traffic_of_other_programs(cluster):
     require_sniffing(cluster)
@@ -108,6 +109,7 @@ def test_a_filter_admits_no_traffic_of_other_programs(cluster):
     assert len(heard.results) == 0
 
 
+@pytest.mark.slow
 def test_sniff_takes_a_timeout_and_a_started_callback(cluster):
     require_sniffing(cluster)
     found = cluster.sniff(
@@ -160,6 +162,7 @@ def test_only_an_unfinished_checksum_is_changed(layer):
     assert build_all([packet]) == [bytes(packet)]
 
 
+@pytest.mark.slow
 def test_a_replay_is_stored_until_the_sequence_number_has_grown(cluster, caplog):
     def answers():
         packets, returned = capture_forged(cluster, put)
@@ -199,6 +202,7 @@ def test_reflection_amplifies_only_without_the_defense(mode, limit, low, high):
     assert low < sum(len(packet[IP]) for packet in reflected) / len(request) < high
 
 
+@pytest.mark.slow
 def test_a_kernel_capture_says_when_it_cannot_see_a_forgery(cluster, capsys):
     require_sniffing(cluster)
     with cluster.capture(source="ring") as recorded:

@@ -71,6 +71,7 @@ def test_compound_message_round_trips(parts: list[Any]) -> None:
     assert round_trips(Swim, swim.Compound(tuple(parts)))
 
 
+@pytest.mark.slow
 @given(gnutella.MESSAGES)
 def test_gnutella_message_round_trips(message: Any) -> None:
     assert round_trips(Gnutella, message)
