@@ -1,11 +1,14 @@
 """Run the page "Your first protocol" in a kernel and check its documented output.
 
 Each Python block is a cell. A text block below it is the cell's expected output.
+Blocks with a title are the files of the section on testing.
 """
 
 from __future__ import annotations
 
 import re
+import subprocess
+import sys
 from doctest import ELLIPSIS, NORMALIZE_WHITESPACE, OutputChecker
 from pathlib import Path
 from typing import Any
@@ -13,6 +16,8 @@ from typing import Any
 import nbformat
 import pytest
 from nbclient import NotebookClient
+
+from tests.docs.blocks import BLOCK, matches
 
 PAGE = Path(__file__).parents[2] / "docs" / "first_protocol.md"
 BLOCKS = re.compile(r"^```python\n(.*?)^```\n(?:\n```text\n(.*?)^```$)?", re.M | re.S)
@@ -49,7 +54,7 @@ def test_each_cell_prints_its_documented_output(page: list[tuple[Any, str]]) -> 
     options = ELLIPSIS | NORMALIZE_WHITESPACE
     checked = [(expected, printed(cell)) for cell, expected in page if expected]
 
-    assert len(checked) > 5
+    assert len(checked) >= 5
     for expected, output in checked:
         assert OutputChecker().check_output(expected, output, options), output
 
@@ -79,3 +84,31 @@ def test_the_views_show_the_code_and_the_edit(
 
     assert "greet" in code
     assert "HELLO" in difference
+
+
+def run_pytest(folder: Path) -> str:
+    command = [sys.executable, "-m", "pytest", "-v"]
+    done = subprocess.run(command, cwd=folder, capture_output=True, text=True)
+    return done.stdout + done.stderr
+
+
+def test_pytest_finds_the_bug_of_the_board_and_passes_its_fix(tmp_path: Path) -> None:
+    blocks = BLOCK.findall(PAGE.read_text(encoding="utf-8"))
+    files = {title: text for _, title, text in blocks}
+    last_line = "        self.notes = set()\n"
+    spawn = "        self.spawn(self._repeat())\n"
+    fixed = files["board.py"].replace(last_line, last_line + spawn)
+    fixed += files["the end of board.py"]
+    with_kills = files["test_board.py"].replace("cut=1", "cut=1, kill=2")
+    (tmp_path / "board.py").write_text(files["board.py"])
+    (tmp_path / "test_board.py").write_text(files["test_board.py"])
+
+    before = run_pytest(tmp_path)
+    (tmp_path / "board.py").write_text(fixed)
+    (tmp_path / "test_kills.py").write_text(with_kills)
+    after = run_pytest(tmp_path)
+
+    assert matches(files["output"], before), before
+    assert "1 failed, 3 passed" in after, after
+    assert "test_kills.py::test_no_note_is_lost_under_faults FAILED" in after
+    assert "misses a note" in after

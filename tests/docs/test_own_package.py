@@ -81,6 +81,13 @@ def test_the_guide_of_a_file_runs(tmp_path, monkeypatch):
     assert printed.startswith("10 Guided nodes in virtual time")
 
 
+def test_a_stream_carries_a_large_message(tmp_path):
+    script = tmp_path / "library.py"
+    script.write_text(FILES["library.py"])
+
+    assert run([sys.executable, str(script)]) == "500000\n"
+
+
 def test_demo_runs_a_file_that_is_not_installed(tmp_path, monkeypatch):
     (tmp_path / "highscore.py").write_text(FILES["highscore.py"])
     monkeypatch.chdir(tmp_path)

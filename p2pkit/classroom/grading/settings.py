@@ -145,7 +145,7 @@ def settings_in(path: Path | None = None) -> Settings:
                 late = structs.replace(settings.late, **data["labs"][slug]["late"])
                 settings.labs[slug] = structs.replace(lab, late=late)
     except (ValueError, msgspec.ValidationError) as error:
-        reason = f"{path} is invalid: {error}; docs/grading.md lists the settings"
+        reason = f"{path} is invalid: {error}; docs/teachers.md lists the settings"
         raise LabError(reason) from error
     try:
         settings.local(datetime(2000, 1, 1))

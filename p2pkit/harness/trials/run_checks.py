@@ -1,7 +1,7 @@
 """The checks of each run of a trial, besides its own properties.
 
 A check reads a `RunRecord` and yields the verdicts that keep the run from passing. Its
-docstring is its row in ``docs/testing_reference.md``: the reason, and what to do.
+docstring gives the reason, and what to do.
 """
 
 # ruff: noqa: D401

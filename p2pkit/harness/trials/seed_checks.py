@@ -1,7 +1,6 @@
 """The checks of whether a trial's seeds together exercised enough to pass.
 
-A check returns why they did not, or "". Its docstring is its row in
-``docs/testing_reference.md``: the reason, and what to do.
+A check returns why they did not, or "". Its docstring gives the reason, and what to do.
 """
 
 # ruff: noqa: D401

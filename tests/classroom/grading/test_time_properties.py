@@ -158,7 +158,7 @@ class Course:
     def is_undecidable(self) -> bool:
         """Return whether a trusted worksheet lists another upload than the download.
 
-        docs/grading.md names both cases. The second one must be in the report, unless
+        docs/platforms.md names both cases. The second one must be in the report, unless
         the copy's delay equals the offset of the server's zone.
         """
         for one, sheet_s in self.read:
