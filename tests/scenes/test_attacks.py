@@ -24,7 +24,6 @@ from p2pkit.view.model.route import route_of
 from p2pkit.view.render.operation.figure import draw_figure
 from tests.scenes.stories import final_report, watched
 from tests.support.private_network import needs_private_network
-from tests.support.sizes import thorough
 
 pytestmark = pytest.mark.usefixtures("classes_by_value")
 
@@ -154,24 +153,8 @@ def test_story_of_a_random_attack_has_its_claims_answers_drops_and_bytes(options
                 assert f'data-node="{name}"' in route
 
 
-def with_source(backend, source, *marks):
-    name = f"{backend.id}-{source}"
-    return pytest.param(
-        *backend.values, source, marks=[*backend.marks, *marks], id=name
-    )
-
-
-@pytest.mark.parametrize(
-    ("options", "source"),
-    [
-        with_source(HOST, "auto"),
-        with_source(SHARED, "tap"),
-        with_source(PRIVATE, "auto"),
-        with_source(HOST, "tap", thorough),
-        with_source(SHARED, "auto", thorough),
-        with_source(PRIVATE, "tap", thorough),
-    ],
-)
+@pytest.mark.parametrize("source", ["auto", "tap"])
+@pytest.mark.parametrize("options", [HOST, SHARED, PRIVATE])
 def test_cost_of_an_attack_has_its_packets_and_no_others(options, source, capsys):
     with watched(Mirror, 6, **options) as cluster:
         cluster[0].beat(cluster[1].address)
