@@ -10,6 +10,26 @@ import pytest
 CHROMIUM = shutil.which("chromium") or shutil.which("chromium-browser")
 LIMIT_MS = 30_000
 
+DISABLED_FEATURES = (
+    # For every tab, the address bar would load two pages that cost more than ours.
+    "WebUIOmniboxAimPopup",
+    "WebUIOmniboxPopup",
+    # This list replaces Playwright's, so it repeats what that turns off on Linux.
+    "AimEnabled",
+    "AvoidCorsURLLoaderRestartOnRedirect",
+    "AvoidUnnecessaryBeforeUnloadCheckSync",
+    "DestroyProfileOnBrowserClose",
+    "HttpsFirstBalancedModeAutoEnable",
+    "HttpsUpgrades",
+    "LensOverlay",
+    "MediaRouter",
+    "NetworkTimeServiceQuerying",
+    "OptimizationHints",
+    "PaintHolding",
+    "PreconnectToSearch",
+    "ThirdPartyStoragePartitioning",
+)
+
 # Pixels in a square around a node that have the color it has, or had while it lived.
 PIXELS_AT = """(view, name) => {
     const { x, y } = view.stage.network.canvasToDOM(view.stage.places.get(name));
@@ -44,7 +64,7 @@ def pytest_collection_modifyitems(items):
 def browser():
     sync_api = pytest.importorskip("playwright.sync_api")
     with sync_api.sync_playwright() as playwright:
-        options = ["--disable-gpu"]
+        options = ["--disable-gpu", f"--disable-features={','.join(DISABLED_FEATURES)}"]
         if hasattr(os, "geteuid") and os.geteuid() == 0:
             options.append("--no-sandbox")  # Chromium's sandbox refuses root
         chromium = playwright.chromium.launch(executable_path=CHROMIUM, args=options)
