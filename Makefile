@@ -127,11 +127,13 @@ course: env
 
 thorough: nbgrader $(VENV)/.raft
 	$(PYTEST) -m "hypothesis and not thorough" --hypothesis-profile=many -n 2
-	$(PYTEST) -m "thorough and not installs and $(COMPUTING)" -n 2 --dist worksteal
-	$(PYTEST) -m "thorough and not installs and (sockets or browser or alone)"
+	$(PYTEST) -m "thorough and not (installs or site) and $(COMPUTING)" -n 2 --dist worksteal
+	$(PYTEST) -m "thorough and not (installs or site) and (sockets or browser or alone)"
 	$(PYTEST) -m "thorough and installs" tests/package/test_versions.py
 	$(PYTEST) -m thorough -n 3 --dist worksteal $(LECTURE_TESTS)
 	$(PYTEST) $(NBVAL) -n 3 --dist loadfile $(SOLVED_LABS)
+	$(MAKE) --no-print-directory docs-build
+	$(PYTEST) -m "thorough and site" tests/site
 	$(MAKE) --no-print-directory windows-test
 
 nbgrader: $(VENV)/.nbgrader
@@ -199,7 +201,7 @@ docs-build: $(VENV)/.docs
 	NO_MKDOCS_2_WARNING=1 $(BIN)/mkdocs build --strict
 
 docs: docs-build
-	$(PYTEST) -m site tests/site
+	$(PYTEST) -m "site and not thorough" tests/site
 
 # Needs npm, but not the lectures.
 playground: env

@@ -26,14 +26,18 @@ from tests.support.solutions import files_in, leaks
 pytestmark = [pytest.mark.installs, pytest.mark.timeout(900)]
 
 
+def uv_install(uv, requirement, folder):
+    """Like `pip_install`, in a fraction of its time."""
+    uv("venv", "--python", sys.executable, folder)
+    wanted = "-c", CONSTRAINTS, requirement
+    uv("pip", "install", "--python", folder / "bin/python", *wanted)
+    return folder / "bin"
+
+
 @pytest.fixture(scope="module")
 def installed(uv, wheel, tmp_path_factory):
     """The `bin` folder of a new environment with the wheel and its student extra."""
-    folder = tmp_path_factory.mktemp("student")
-    uv("venv", "--python", sys.executable, folder)
-    wanted = "-c", CONSTRAINTS, f"{wheel}[student]"
-    uv("pip", "install", "--python", folder / "bin/python", *wanted)
-    return folder / "bin"
+    return uv_install(uv, f"{wheel}[student]", tmp_path_factory.mktemp("student"))
 
 
 @pytest.fixture(scope="module", params=["wheel", "git URL"])
@@ -42,9 +46,12 @@ def source(request, wheel, repository):
 
 
 @pytest.fixture(scope="module")
-def plain(source, tmp_path_factory):
+def plain(uv, source, tmp_path_factory):
     """The `bin` folder of a new environment with p2pkit and no extra."""
-    return pip_install(source, tmp_path_factory.mktemp("plain"))
+    folder = tmp_path_factory.mktemp("plain")
+    if source.startswith("git+"):  # pip builds a wheel, and then installs that
+        return pip_install(source, folder)
+    return uv_install(uv, source, folder)
 
 
 def test_a_plain_install_runs_the_readmes_example(plain, tmp_path):

@@ -23,6 +23,7 @@ from tests.site.playground_tab import (
 )
 from tests.site.server import serving
 from tests.support.browser import CHROMIUM
+from tests.support.sizes import large
 
 pytestmark = [
     pytest.mark.site,
@@ -162,7 +163,9 @@ def test_the_first_visit_downloads_at_most_19_mb(page):
     assert interpreter.stat().st_size < page.downloaded_bytes <= MAX_DOWNLOAD_BYTES
 
 
-@pytest.mark.parametrize("name", CHOICES)
+@pytest.mark.parametrize(
+    "name", [large(x) if x in ("chord", "walks") else x for x in CHOICES]
+)
 def test_a_listing_and_its_edit_send_the_same_messages_as_on_cpython(page, name):
     choice = CHOICES[name]
     page.open(name)

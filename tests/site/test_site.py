@@ -15,6 +15,7 @@ from tests.docs.surface import COMMAND, find, public_names
 from tests.notebooks.lectures import LECTURES, ROOT
 from tests.site.server import serving
 from tests.support.browser import CHROMIUM
+from tests.support.sizes import large
 from tests.support.solutions import files_in, leaks
 
 pytestmark = [pytest.mark.site, pytest.mark.timeout(300)]
@@ -22,8 +23,8 @@ in_chromium = pytest.mark.skipif(CHROMIUM is None, reason="no Chromium is instal
 
 SITE = ROOT / "site"
 PAGES = [
-    "index", "course/kademlia", "course/gossip", "labs/lab1_gossip", "testing",
-    "reference/cluster",
+    "index", "course/kademlia", large("course/gossip"), "labs/lab1_gossip", "testing",
+    "reference/textbook", large("reference/cluster"),
 ]  # fmt: skip
 FORMER_PAGES = ["00_start_here", "01_reading_the_overlay", "supernodes"]
 TERMS = {
