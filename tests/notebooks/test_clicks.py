@@ -13,7 +13,7 @@ INSTRUCTION = re.compile(r"\b(?:press|click) (\*[^*]+\*|\w+ \w+)", re.I)
 NOT_IN_A_VIEW = {"*Start over*"}
 """A widget's button, which ``test_widgets_in_browser.py`` presses."""
 
-IN_CI = {"02", "03"}
+IN_CI = {"03"}
 
 LATER_VIEWS = {"04b": "code=True"}
 """Text in the cell whose view the instructions mean, if that is not the first view."""

@@ -55,6 +55,7 @@ HEIGHTS = """(view) => {
 }"""
 
 
+@pytest.mark.slow
 def test_the_drawing_keeps_its_height_when_the_row_above_it_changes(visitor, view):
     heights = visitor.evaluate(HEIGHTS)
 

@@ -11,6 +11,7 @@ from p2pkit.core.description import Description, Drawing, Look
 from p2pkit.protocols import Kademlia, Storage
 from p2pkit.systems.boinc.volunteers import Project
 from p2pkit.view import still
+from tests.support.sizes import large
 
 ENCLOSED = """(view) => {
     const context = document.createElement("canvas").getContext("2d");
@@ -95,7 +96,7 @@ def test_the_boxes_of_a_group_do_not_overlap(hosts):
 
 @pytest.mark.slow
 @pytest.mark.browser
-@pytest.mark.parametrize(("row", "boxes"), ROWS)
+@pytest.mark.parametrize(("row", "boxes"), [large(*ROWS[0]), *ROWS[1:]])
 def test_a_live_view_splits_or_omits_such_a_box_too(row, boxes, visitor):
     with in_a_row(row) as cluster, watch(cluster, where="browser", show=False) as view:
         visitor.open(view.url).until("(view) => view.drawing.positioned.size > 0")

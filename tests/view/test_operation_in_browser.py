@@ -11,6 +11,7 @@ from p2pkit.scenes.director import director
 from p2pkit.scenes.start import start_scene
 from p2pkit.textbook import Flooding
 from p2pkit.view.render.operation.sheet import WIDTH
+from tests.support.sizes import large
 
 pytestmark = [pytest.mark.browser, pytest.mark.slow]
 
@@ -81,7 +82,7 @@ def test_stepping_through_a_rumor_moves_its_states_and_chart(visitor):
 
 @pytest.mark.parametrize(
     ("name", "action"),
-    [("kademlia", "lookup"), ("chord", "put"), ("gnutella", "search")],
+    [("kademlia", "lookup"), large("chord", "put"), ("gnutella", "search")],
 )
 def test_the_nodes_of_an_action_are_named_and_no_label_is_covered(
     visitor, name, action
@@ -104,7 +105,7 @@ def test_the_nodes_of_an_action_are_named_and_no_label_is_covered(
             visitor.click("Show the space-time diagram")
 
 
-@pytest.mark.parametrize("layout", [None, "circle"])
+@pytest.mark.parametrize("layout", [None, large("circle")])
 def test_a_path_has_no_other_traffic_and_no_covered_label(visitor, layout):
     with Cluster(Kademlia, 32, carrier="virtual", seed=7) as cluster:
         cluster.wait_ready()[17].lookup(cluster[3].put(b"hello"))

@@ -53,6 +53,7 @@ def small():
         yield cluster.wait_ready()
 
 
+@pytest.mark.slow
 def test_saved_picture_renders_without_network_requests(visitor, cluster, tmp_path):
     path = cluster.trace.of(Finished)[-1]
 
@@ -69,6 +70,7 @@ def test_saved_picture_renders_without_network_requests(visitor, cluster, tmp_pa
     assert visitor.tab.evaluate("document.compatMode") == "CSS1Compat"
 
 
+@pytest.mark.slow
 def test_static_picture_is_shown_as_an_image(visitor, cluster):
     visitor.tab.set_content(still(cluster)._repr_html_())
 

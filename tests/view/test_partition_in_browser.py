@@ -5,6 +5,7 @@ import pytest
 from p2pkit import Cluster, watch
 from p2pkit.core import topologies
 from p2pkit.textbook import Flooding, Kademlia, Rumor
+from tests.support.sizes import large
 
 pytestmark = [pytest.mark.browser, pytest.mark.slow]
 
@@ -22,7 +23,7 @@ def places_in_still(view):
     ("protocol", "options"),
     [
         (Flooding, {"topology": topologies.barabasi_albert(24, 2, seed=3)}),
-        (Rumor, {}),
+        large(Rumor, {}),
         (Kademlia, {"converged": True}),
     ],
 )

@@ -7,6 +7,7 @@ import pytest
 from nbclient import NotebookClient
 
 from tests.support.jupyterlab import START_MS, Lab, Notebook
+from tests.support.sizes import thorough
 
 pytestmark = [pytest.mark.slow, pytest.mark.browser]
 
@@ -58,27 +59,9 @@ def guess_and_slide(tab, sliders):
     tab.get_by_alt_text("3 queried, k = 8").wait_for(state="hidden")
 
 
-@pytest.mark.timeout(300)  # a server, a kernel and a browser, all cold
-def test_in_jupyterlab_guesses_and_sliders_work_and_outlive_the_kernel(visitor, lab):
-    tab = visitor.tab
-    tab.set_viewport_size({"width": 1280, "height": 1400})
-    tab.set_default_timeout(START_MS)
-    lab.write("widgets.ipynb", *CELLS)
-    notebook = Notebook(lab, tab, "widgets.ipynb").open()
+def run_cells(notebook):
     for place in range(len(CELLS)):
         notebook.run(place)
-
-    guess_and_slide(tab, ".p2pkit-explore .noUi-handle")
-    notebook.command("docmanager:save")
-    tab.evaluate(SHUT_DOWN)
-    notebook.open()
-
-    expect_the_readers_work(tab)
-    assert tab.locator(".p2pkit-explore .noUi-handle").count() == 0
-    for place in range(len(CELLS)):
-        notebook.run(place)
-    tab.locator(".p2pkit-explore .noUi-handle[aria-valuenow='1.0']").wait_for()
-    expect_the_readers_work(tab)
 
 
 def expect_the_readers_work(tab):
@@ -87,42 +70,55 @@ def expect_the_readers_work(tab):
     tab.get_by_alt_text("5 queried, k = 8").wait_for()
 
 
-@pytest.mark.timeout(300)
-def test_work_needs_no_save_and_survives_a_save_without_outputs(visitor, lab):
+@pytest.mark.timeout(300)  # a server, a kernel and a browser, all cold
+def test_in_jupyterlab_guesses_and_sliders_work_and_outlive_the_kernel(visitor, lab):
     tab, folder = visitor.tab, lab.folder / "notebooks"
     tab.set_viewport_size({"width": 1280, "height": 1400})
     tab.set_default_timeout(START_MS)
+    lab.write("widgets.ipynb", *CELLS)
+    notebook = Notebook(lab, tab, "widgets.ipynb").open()
+    run_cells(notebook)
 
-    def run_all(notebook):
-        for place in range(len(CELLS)):
-            notebook.run(place)
-
-    lab.write("first.ipynb", *CELLS)
-    notebook = Notebook(lab, tab, "first.ipynb").open()
-    run_all(notebook)
-    notebook.command("docmanager:save")
     guess_and_slide(tab, ".p2pkit-explore .noUi-handle")
-    tab.evaluate(SHUT_DOWN)
-    assert "data-work" not in (folder / "first.ipynb").read_text("utf-8")
-
-    run_all(notebook.open())
-    expect_the_readers_work(tab)
     notebook.command("docmanager:save")
     tab.evaluate(SHUT_DOWN)
+    shutil.copy(folder / "widgets.ipynb", folder / "copy.ipynb")
+    notebook = Notebook(lab, tab, "copy.ipynb").open()
+
+    expect_the_readers_work(tab)
+    assert tab.locator(".p2pkit-explore .noUi-handle").count() == 0
 
     # A copy has only its outputs, which Run All clears before any cell runs.
-    shutil.copy(folder / "first.ipynb", folder / "copy.ipynb")
-    notebook = Notebook(lab, tab, "copy.ipynb").open()
     notebook.command("notebook:clear-all-cell-outputs")
     notebook.command("docmanager:save")
     assert "data-work" not in (folder / "copy.ipynb").read_text("utf-8")
-    run_all(notebook)
+    run_cells(notebook)
+    tab.locator(".p2pkit-explore .noUi-handle[aria-valuenow='1.0']").wait_for()
     expect_the_readers_work(tab)
 
     tab.get_by_role("button", name="Start over").click()
     tab.get_by_text("0 right, 0 close, 0 wrong").wait_for()
     notebook.run(1)
     tab.locator(".p2pkit-predict input[type=text]:enabled").wait_for()
+
+
+@thorough  # the next test shows this for numeric guesses
+@pytest.mark.timeout(300)
+def test_the_work_in_every_kind_of_widget_needs_no_save(visitor, lab):
+    tab, folder = visitor.tab, lab.folder / "notebooks"
+    tab.set_viewport_size({"width": 1280, "height": 1400})
+    tab.set_default_timeout(START_MS)
+    lab.write("first.ipynb", *CELLS)
+    notebook = Notebook(lab, tab, "first.ipynb").open()
+    run_cells(notebook)
+    notebook.command("docmanager:save")
+    guess_and_slide(tab, ".p2pkit-explore .noUi-handle")
+    tab.evaluate(SHUT_DOWN)
+    assert "data-work" not in (folder / "first.ipynb").read_text("utf-8")
+
+    run_cells(notebook.open())
+
+    expect_the_readers_work(tab)
 
 
 @pytest.mark.timeout(300)

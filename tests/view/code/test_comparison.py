@@ -37,6 +37,7 @@ def compared(cluster, old, new):
     return repr(code_view(edited(ECHO, old, new).Echo, original=cluster))
 
 
+@pytest.mark.slow
 def test_opens_at_the_first_duplicate_of_a_flood_without_threads(monkeypatch):
     monkeypatch.delattr(threading.Thread, "start")
 

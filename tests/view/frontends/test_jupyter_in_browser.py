@@ -21,9 +21,10 @@ CELLS = [
     "view = watch(cluster)\nview",
     "view",
     "cluster.kill(5)",
-    "for _ in range(4):\n"
-    "    cluster.advance(1)\n"
-    "    cluster[1].lookup(cluster[9].id)\n"
+    "import os\n"
+    "cluster[1].lookup(cluster[9].id)\n"
+    "while not os.path.exists('seen'):\n"
+    "    cluster.advance(0.1)\n"
     "print('slept')",
     "print(cluster[7].state)",
     "cluster[2].lookup(cluster[11].id)\n"
@@ -39,14 +40,18 @@ IS_ALIVE = """name => [...document.querySelectorAll(".p2pkit")]
 
 
 # A busy laptop: a module takes a second for each 100 kB, and anywidget waits for two.
+# More than three would show nothing further.
 SLOW_MODULES = """{
     const create = URL.createObjectURL;
     URL.createObjectURL = (blob) => {
-        const wait = `await new Promise((go) => setTimeout(go, ${blob.size / 100}));`;
+        const wait_ms = Math.min(blob.size / 100, 3000);
+        const wait = `await new Promise((go) => setTimeout(go, ${wait_ms}));`;
         const isModule = blob.type.includes("javascript");
         return create(isModule ? new Blob([wait, blob], { type: blob.type }) : blob);
     };
 }"""
+
+MISS_PINGS = "({ port }) => { for (let i = 0; i < 4; i++) port.checkSilence(); }"
 
 RESTART = "() => jupyterapp.shell.currentWidget.sessionContext.session.kernel.restart()"
 
@@ -107,23 +112,41 @@ def test_second_view_shows_the_same_state(notebook, visitor):
 
 
 @pytest.mark.slow
+def test_view_updates_while_a_cell_blocks(notebook, visitor):
+    before = visitor.evaluate("view => view.stats.marks")
+    notebook.begin(4)
+    try:
+        visitor.until("(view, before) => view.stats.marks > before", before)
+        visitor.until("view => view.figure.isShown")
+
+        assert "slept" not in notebook.output(4)  # it still blocks
+    finally:
+        (notebook.lab.folder / "notebooks" / "seen").touch()
+    notebook.wrote(4, "slept")
+    visitor.until("view => !view.player.isGrowing")
+    visitor.click("Clear the path")
+
+
+@pytest.mark.slow
+def test_keys_reach_the_view_and_not_the_notebook(notebook, visitor):
+    view = visitor.tab.locator(".p2pkit").first
+    view.get_by_label("Node", exact=True).select_option("n07")
+    visitor.wait_for(".p2p-panel h3", "n07")
+    view.locator(".p2p-canvas").press("ArrowUp")
+    visitor.wait_for(".p2p-panel h3", "n06")
+    view.get_by_label("Put: value").fill("tea")
+    view.get_by_label("Put: value").press("Enter")
+    visitor.wait_for(".p2p-history", "n06 stored 'tea'")
+    view.get_by_role("button", name="Get", exact=True).press("Enter")
+    visitor.wait_for(".p2p-history", "n06 found no value")
+
+
+# Calls wait for dead nodes until they time out, so the kills come after most calls.
+@pytest.mark.slow
 def test_a_node_killed_from_python_turns_gray(notebook, visitor):
     notebook.run(3)
 
     visitor.until(f"() => ({IS_ALIVE})('n05').every((one) => !one)")
-
-
-@pytest.mark.slow
-def test_view_updates_while_a_cell_blocks(notebook, visitor):
-    notebook.begin(4)
-    before = visitor.evaluate("view => view.stats.marks")
-    visitor.until("(view, before) => view.stats.marks > before", before)
-    visitor.until("view => view.figure.isShown")
-
-    assert "slept" not in notebook.output(4)  # it still blocks
-    notebook.wrote(4, "slept")
-    visitor.until("view => !view.player.isGrowing")
-    visitor.click("Clear the path")
 
 
 @pytest.mark.slow
@@ -134,18 +157,6 @@ def test_kill_button_kills_the_selected_node(notebook, visitor):
 
     visitor.until(f"() => ({IS_ALIVE})('n07').every((one) => !one)")
     assert "dead" in notebook.run(5)
-
-
-@pytest.mark.slow
-def test_keys_reach_the_view_and_not_the_notebook(notebook, visitor):
-    view = visitor.tab.locator(".p2pkit").first
-    view.locator(".p2p-canvas").press("ArrowUp")
-    visitor.wait_for(".p2p-panel h3", "n06")
-    view.get_by_label("Put: value").fill("tea")
-    view.get_by_label("Put: value").press("Enter")
-    visitor.wait_for(".p2p-history", "n06 stored 'tea'")
-    view.get_by_role("button", name="Get", exact=True).press("Enter")
-    visitor.wait_for(".p2p-history", "n06 found no value")
 
 
 @pytest.mark.slow
@@ -233,6 +244,7 @@ def test_a_slow_page_follows_the_cluster_and_reports_a_silent_kernel(lab, browse
         notebook.run(2)
         visitor.until("view => view.film.latest.nodes.size === 17")
         notebook.run(3)
+        visitor.evaluate(MISS_PINGS)  # the page's timer would take 8 s
         visitor.until("view => view.film.latest.nodes.size === 18")
         assert not tab.is_visible(".p2p-notice")
 

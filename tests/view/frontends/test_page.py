@@ -55,16 +55,14 @@ def test_page_and_events_are_served_with_a_valid_token(view):
 
 
 @pytest.mark.parametrize("route", ["GET /", "GET /events", "POST /say"])
-@pytest.mark.parametrize("token", ["", "?token=", "?token=guess", "?token=%C3%BC"])
-def test_missing_or_wrong_token_returns_403(view, route, token):
+def test_missing_or_wrong_token_returns_403(view, route):
     method, path = route.split()
+    body = "{}" * (method == "POST")
 
-    status, _, text = http_request(
-        view, method, path + token, "{}" * (method == "POST")
-    )
-
-    assert status == 403
-    assert "n00" not in text
+    for token in ("", "?token=", "?token=guess", "?token=%C3%BC"):
+        status, _, text = http_request(view, method, path + token, body)
+        assert status == 403, token
+        assert "n00" not in text
 
 
 @pytest.mark.parametrize("route", ["GET /", "GET /events", "POST /say"])

@@ -41,6 +41,7 @@ def test_a_picture_shows_the_sides_of_a_partition_until_it_heals(where):
     assert "partition" not in healed.svg()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("where", ["still", "browser"])
 @pytest.mark.parametrize(
     ("change", "words"),

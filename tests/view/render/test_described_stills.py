@@ -34,6 +34,7 @@ def test_layout_is_that_of_the_description_unless_one_is_given(kademlia):
     assert still(kademlia, layout="circle").picture.layout == "circle"
 
 
+@pytest.mark.slow
 def test_saved_picture_of_a_running_view_has_the_same_nodes_and_edges(kademlia):
     with watch(kademlia, where="browser", show=False) as view:
         saved = view.still().picture
@@ -104,6 +105,7 @@ def test_still_counts_the_nodes_that_follow_each_tip():
     assert [one for one in texts(still(scene)) if one.isdigit()] == ["7", "3", "2"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("where", ["still", "browser"])
 def test_path_is_drawn_by_the_protocol_even_if_it_is_not_the_latest(where):
     with Cluster(Kademlia, 16, k=2, **VIRTUAL).wait_ready() as cluster:

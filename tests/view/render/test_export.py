@@ -23,6 +23,7 @@ def test_a_pyvis_network_has_the_overlay_and_the_route(overlay, lookup):
     assert len(network.edges) - len(route) == overlay.number_of_edges()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("protocol", [Chord, Flooding, Kademlia])
 @pytest.mark.parametrize("where", ["still", "browser"])
 def test_pyvis_has_each_nodes_neighbors_also_beside_a_route(protocol, where):

@@ -34,6 +34,7 @@ def spots(svg):
     ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("nodes", [16, 100])
 def test_a_flood_is_a_tree_with_a_mark_for_each_duplicate(nodes):
     with start(Flooding, nodes) as cluster:
@@ -62,6 +63,7 @@ def test_the_few_nodes_that_a_flood_missed_are_named_in_large_type():
     assert {label.text for label in large} == missed
 
 
+@pytest.mark.slow
 def test_a_large_flood_is_summarized_by_hop():
     with start(Flooding, 500) as cluster:
         svg, flights = draw(cluster, lambda: cluster[3].search("song", ttl=7))

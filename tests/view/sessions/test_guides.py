@@ -81,6 +81,7 @@ def test_a_saved_notebook_keeps_a_picture_and_every_sentence_as_text():
     assert "<li>One &lt;b&gt;.</li><li>Two.</li>" in html
 
 
+@pytest.mark.slow
 def test_a_lecture_on_the_site_embeds_its_guide(tmp_path, monkeypatch):
     monkeypatch.setenv(recording.FOLDER, str(tmp_path))
 

@@ -197,6 +197,7 @@ def test_model_has_the_overlays_nodes_and_edges(session, cluster):
     assert model["options"]["physics"]["enabled"] is False
 
 
+@pytest.mark.slow
 def test_rewind_from_python_truncates_the_views_recording(session, cluster):
     cluster.advance(1)
     cluster.kill(2)
@@ -251,6 +252,7 @@ def test_closing_the_cluster_stops_the_view_threads(cluster):
     assert not any(one.is_alive() for one in threads)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("error", [ValueError, asyncio.CancelledError])
 def test_play_works_again_after_an_error_stopped_the_clock(session, cluster, error):
     def fail():
