@@ -31,6 +31,9 @@ from tests.support.kernel_transport import use_unix_sockets
 
 CELL_TIMEOUT_S = 600
 
+PRELOADED = "nbclient", "pyvis.network", "starlette.applications", "uvicorn"
+"""Libraries that every job would otherwise import anew."""
+
 COURSE = BUILT / "course"
 RECORDINGS = COURSE / "recordings"
 GALLERY = BUILT / "gallery"
@@ -131,7 +134,7 @@ def make_pool() -> ProcessPoolExecutor:
     if sys.platform != "linux":
         return ProcessPoolExecutor(max_tasks_per_child=1)
     context = multiprocessing.get_context("forkserver")
-    context.set_forkserver_preload([record.__module__, "nbclient"])  # a second per job
+    context.set_forkserver_preload([record.__module__, *PRELOADED])
     return ProcessPoolExecutor(mp_context=context, max_tasks_per_child=1)
 
 
