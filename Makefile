@@ -104,6 +104,11 @@ $(VENV)/.raft: $(VENV)/.dev
 	$(PIP_INSTALL) --upgrade --target $(VENV)/raft --no-deps aioraft-ng
 	@touch $@
 
+# `make mutants` uses only Cosmic Ray's operators, whose dependencies are installed.
+$(VENV)/.mutants: $(VENV)/.dev
+	$(PIP_INSTALL) --upgrade --target $(VENV)/mutants --no-deps cosmic-ray
+	@touch $@
+
 # --- everyday targets -------------------------------------------------------------
 
 lab: $(VENV)/.student
@@ -212,6 +217,10 @@ playground-test: playground
 
 bench: $(VENV)/.bench
 	$(BIN)/python -m benchmarks $(ARGS)
+
+.PHONY: mutants
+mutants: $(VENV)/.mutants
+	PYTHONPATH=$(VENV)/mutants $(BIN)/python -m tests.repository.mutants $(ARGS)
 
 clean:
 	rm -rf $(VENV) site build dist .mypy_cache .ruff_cache .pytest_cache .hypothesis .import_linter_cache
