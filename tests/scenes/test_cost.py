@@ -60,6 +60,10 @@ class Rally(Protocol):
             self.ctx.after(0.05, lambda: self.serve(sender, message.left, message.data))
 
 
+class LargeRally(Rally):
+    codec = MsgpackCodec(Ball, max_bytes=5_000)
+
+
 class StreamRally(Rally):
     carrier = "stream"
     codec = MsgpackCodec(Ball, max_bytes=60_000)
@@ -137,6 +141,20 @@ def test_counts_the_handshake_segments_and_acknowledgments_of_a_stream():
     assert (shown.parts, shown.is_estimate) == (cost.parts, False)
     assert "lack TCP's acknowledgments" in str(tapped.ledger())
     assert "lack TCP's acknowledgments" not in str(everything.ledger())
+
+
+@pytest.mark.essential
+@needs_private_network
+def test_counts_every_ip_fragment_of_a_large_datagram():
+    payload_bytes = len(LargeRally.codec.encode(Ball(0, bytes(4_000))))
+    with started(LargeRally, network="private") as cluster:  # whose MTU is 1,500
+        peer = cluster[1].address
+        with measure_cost(cluster) as cost:
+            cluster[0].serve(peer, 1, bytes(4_000))
+
+    # Each fragment has an Ethernet and an IP header, and only the first a UDP header.
+    assert len(cost.packets) == 3
+    assert cost.wire_bytes == 3 * (14 + 20) + 8 + payload_bytes
 
 
 def test_counts_duplicates_as_waste():

@@ -177,6 +177,7 @@ def test_an_explicit_read_of_her_state_is_current(hall, monkeypatch):
         assert read()["received"] == count
 
 
+@pytest.mark.essential
 def test_she_still_hears_a_peer_after_more_messages_than_may_wait(hall):
     ada = hall.join("Ada")
     batch = connection.MAX_QUEUED_PER_SENDER // 2
