@@ -286,6 +286,31 @@ def test_answers_to_a_bare_message_go_back_to_the_attacker(options):
     )
 
 
+class Forwarder(Mirror):
+    """Also asks a peer, before it answers."""
+
+    def forward_to(self, peer):
+        self._peer = peer
+
+    def receive(self, sender, message):
+        if isinstance(message, Ask) and hasattr(self, "_peer"):
+            self.ask(self._peer)
+        super().receive(sender, message)
+
+
+@pytest.mark.parametrize("options", [SHARED])
+def test_a_bare_message_also_costs_what_it_causes_among_the_nodes(options):
+    ask = Ask(3, 400)
+    with watched(Forwarder, 2, **options) as cluster:
+        cluster[1].forward_to(cluster[0].address)
+        with measure_cost(cluster) as cost:
+            cluster.send_packet(Raw(Mirror.codec.encode(ask)), node=1)
+
+    with_attacker = wire_bytes(ask) + 3 * wire_bytes(Answer(bytes(400)))
+    with_peer = wire_bytes(Ask(1, 300)) + wire_bytes(Answer(bytes(300)))
+    assert cost.wire_bytes == with_attacker + with_peer
+
+
 @pytest.mark.parametrize("options", [PRIVATE])
 def test_send_packet_follows_a_spoofed_datagram_and_admits_to_a_raw_segment(options):
     with watched(Mirror, 3, **options) as cluster:

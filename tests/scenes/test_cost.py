@@ -157,6 +157,26 @@ def test_counts_every_ip_fragment_of_a_large_datagram():
     assert cost.wire_bytes == 3 * (14 + 20) + 8 + payload_bytes
 
 
+def test_says_that_a_tap_lacks_the_acknowledgments_of_a_stream():
+    with started(StreamRally) as cluster:
+        peer = cluster[1].address
+        with measure_cost(cluster, source="tap") as cost:
+            cluster[0].dial(peer)
+
+    assert "lack TCP's acknowledgments" in str(cost)
+
+
+def test_a_datagram_that_a_fault_drops_costs_nothing_and_only_that_is_printed(capsys):
+    with started(Rally) as cluster:
+        cluster.link(loss=1.0)
+        with measure_cost(cluster, source="tap") as cost:
+            cluster[0].serve(cluster[1].address, 1)
+
+    assert cost.wire_bytes == 0
+    assert cost.notes == ["Not counted: 1 message dropped before the wire."]
+    assert capsys.readouterr() == (f"{cost}\n", "")
+
+
 def test_counts_duplicates_as_waste():
     with started(Rally) as cluster:
         cluster.link(Link(duplication=1.0))

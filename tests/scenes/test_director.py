@@ -91,7 +91,7 @@ def test_text_arguments_are_converted_to_the_declared_types(cluster):
         ({"count": 1, "on": "maybe"}, "on must be true or false"),
         ({"count": 1, "way": "left"}, "way must be up or down"),
         ({"count": 1, "peer": "n09"}, "peer must be a node's name"),
-        ({"count": 1, "size": 2}, "no parameter 'size'"),
+        ({"count": 1, "size": 2}, "no parameter 'size'; it takes count"),
     ],
 )
 def test_an_invalid_value_is_refused_before_anything_runs(cluster, values, message):

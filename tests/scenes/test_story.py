@@ -2,6 +2,7 @@
 
 import re
 from collections import Counter
+from itertools import pairwise
 
 import pytest
 
@@ -10,6 +11,7 @@ from p2pkit.core import Finished, Heard, Message, MsgpackCodec, P2PError, Protoc
 from p2pkit.observe.paths import hops_of, labels
 from p2pkit.scenes.director import director
 from p2pkit.scenes.path_story import story_of_path
+from p2pkit.scenes.steps import broadcast_of
 from tests.scenes.stories import final_report, watched
 from tests.support.capturing import packets_in
 
@@ -212,6 +214,35 @@ def test_the_reach_of_periodic_gossip_without_events_is_a_lower_bound():
     )
 
 
+class Relay(PeriodicShouter):
+    """Passes a shout to one peer, at once or in its next round."""
+
+    def pass_on(self, peer, is_at_once=False):
+        self._next = tuple(peer)
+        self._is_at_once = is_at_once
+
+    def shout(self):
+        self.has_heard = False
+        self.ctx.send(self._next, Shout())
+
+    def receive(self, sender, message):
+        self.has_heard = hasattr(self, "_next")
+        if self.has_heard and self._is_at_once:
+            self.shout()
+
+
+@pytest.mark.parametrize("line", [(0, 1, 2, 3), (3, 2, 1, 0)])
+def test_a_round_that_may_carry_on_a_relayed_message_is_named(line):
+    with watched(Relay, 4) as cluster:
+        for sender, receiver in pairwise(line):
+            cluster[sender].pass_on(cluster[receiver].address, sender == line[1])
+        cluster[line[0]].shout()
+        story = final_report(cluster).story
+
+    assert "Not counted: messages of the timer _round" in story.sentence
+    assert story.is_lower_bound
+
+
 @pytest.mark.sockets
 def test_a_copy_to_a_dead_node_is_lost_although_the_cluster_closes_at_once():
     with watched(Shouter, 3, topology="ring", processes=1) as cluster:
@@ -220,6 +251,38 @@ def test_a_copy_to_a_dead_node_is_lost_although_the_cluster_closes_at_once():
 
     story = director(cluster).latest_report().story
     assert [message.role for message in story.messages] == ["lost", "lost"]
+
+
+class Question(Message, frozen=True):
+    pass
+
+
+class Reply(Message, frozen=True):
+    pass
+
+
+class Canvasser(Protocol):
+    """Asks one peer after the other."""
+
+    codec = MsgpackCodec(Question, Reply)
+
+    def canvass(self, peers):
+        self._peers = list(peers)
+        self.ctx.send(tuple(self._peers.pop()), Question())
+
+    def receive(self, sender, message):
+        if isinstance(message, Question):
+            self.ctx.send(sender, Reply())
+        elif self._peers:
+            self.canvass(self._peers)
+
+
+def test_a_question_to_one_peer_after_the_other_is_not_passed_along():
+    with watched(Canvasser, 4) as cluster:
+        cluster[0].canvass(cluster.addresses[1:])
+        story = final_report(cluster).story
+
+    assert story.shape != "passed"
 
 
 def test_an_error_names_nodes_and_keeps_foreign_addresses():
@@ -258,6 +321,18 @@ def test_a_traced_lookup_has_the_hops_of_the_followed_one():
         traced = story_from_trace(cluster, record)
 
         assert traced.by_hop == final_report(cluster).story.by_hop != []
+
+
+def test_a_traced_search_without_a_hit_has_its_own_query_amid_others():
+    with watched(textbook.Flooding, 8) as cluster:
+        searches = [cluster.begin(index, "search", "absent") for index in (1, 3, 5)]
+        for search in searches:
+            search.result()
+        records = cluster.trace.of(Finished)
+        *_, ended = (record for record in records if record.node == "n03")
+        traced = story_from_trace(cluster, broadcast_of(ended, list(cluster.trace)))
+
+    assert traced.sentence.startswith("n03's message reached 7 of 7 others")
 
 
 def test_a_traced_flood_and_a_window_claim_neither_waste_nor_cost():

@@ -80,3 +80,12 @@ def test_answer_in_a_markdown_cell_is_read_as_code() -> None:
 
     assert "fanout = 4" in code
     assert "push was a markdown cell" in notes
+
+
+def test_a_restored_cell_is_not_called_by_a_number_that_her_notebook_lacks() -> None:
+    notebook = submitted_notebook(WRITTEN.format(1))
+    notebook.cells = [cell for cell in notebook.cells if name_of(cell) != "setup"]
+
+    cells = restored(notebook, GIVEN, SLUG).code.cells
+
+    assert "the lab's cell setup" in [cell.title for cell in cells]

@@ -12,7 +12,7 @@ from p2pkit.classroom.grading.gradebook import Entry, Grade
 from p2pkit.classroom.grading.results import CaseResult, CheckResult, Record, Result
 from p2pkit.classroom.labs.check import Check
 from p2pkit.classroom.labs.lab import Lab, find, skip_verdict
-from p2pkit.harness import Chart, Curve, Finding, Verdict, apart
+from p2pkit.harness import Chart, Curve, Finding, Overlay, Verdict, apart
 from p2pkit.harness.scenarios.student_errors import StudentError
 
 pytestmark = pytest.mark.usefixtures("one_processor")
@@ -130,6 +130,34 @@ def test_a_stored_result_may_have_a_check_that_the_lab_lost() -> None:
     assert "it is gone" in feedback_html(
         lab, Result("ada", lab.slug, "", 6, 6, (check,))
     )
+
+
+def test_checks_after_one_that_the_lab_lost_keep_their_explanation() -> None:
+    lost = CheckResult("9.9", "it is gone", "cost", 6.0, 6.0)
+
+    text = text_on(find("lab8_swarm"), lost, graded("3.1", FAILED, FAILED))
+
+    assert "rank them" in text
+
+
+def test_a_picture_that_cannot_be_drawn_is_left_out() -> None:
+    picture = Overlay("the swarm", {"n00": "seeder"}, (("n00", "no such node"),))
+    verdict = Verdict(FAILED.findings, pictures=(picture,))
+
+    text = text_on(find("lab8_swarm"), graded("3.1", verdict, FAILED))
+
+    assert "rank them" in text
+
+
+def test_the_page_has_the_teachers_comments() -> None:
+    lab = find("lab0_wire")
+    result = Result("ada", lab.slug, "", 30, 0)
+    entry = Entry(Record("", result))
+
+    commented = Grade(entry, result, comments=("See me about 2.1",))
+
+    assert "<li>See me about 2.1</li>" in feedback_html(lab, result, grade=commented)
+    assert "Comments" not in feedback_html(lab, result, grade=Grade(entry, result))
 
 
 def test_summary_names_the_skipped_checks_once() -> None:

@@ -46,6 +46,23 @@ def test_core_classes_work_after_each_fault(name, carrier, addresses, nodes):
             assert OPERATIONS[name](cluster), stage
 
 
+def test_repair_begins_with_only_the_nodes_that_lack_something(monkeypatch):
+    maintained = []
+    maintain = textbook.Chord.maintain
+
+    def noting_maintain(node):
+        maintained.append((node.ctx.now(), node.ctx.me.id))
+        return maintain(node)
+
+    with Cluster(textbook.Chord, 24, **VIRTUAL) as cluster:
+        cluster.wait_ready().kill(0)
+        monkeypatch.setattr(textbook.Chord, "maintain", noting_maintain)
+        cluster.wait_ready()
+
+    first_round = {node for at_s, node in maintained if at_s == maintained[0][0]}
+    assert 0 < len(first_round) < 23
+
+
 def test_kademlia_replaces_a_dead_contact_in_a_full_bucket():
     with Cluster(Kademlia, 32, **VIRTUAL) as cluster:
         cluster.wait_ready().kill(5)

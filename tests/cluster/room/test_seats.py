@@ -125,6 +125,7 @@ def test_a_student_takes_over_a_node_under_her_name(hall):
     assert hall.room.students == [hall.room["Ada Lovelace"]] == [hall.room[0]]
     assert (ada.id, ada.address) == before
     assert list(hall.room.graph()) == ["Ada Lovelace", "n01", "n02", "n03"]
+    assert hall.room.graph().nodes["Ada Lovelace"]["id"] == ada.id
     assert hall.room.address.startswith("127.0.0.1:")
 
 
@@ -309,6 +310,16 @@ def test_a_failed_join_says_why(hall):
         hall.fill(Writer, Writer, Writer)
         with pytest.raises(ClusterError, match="all 4 seats are taken"):
             hall.join("Late")
+
+
+def test_a_refused_guest_is_not_cut_off_before_it_can_read_the_reason(hall):
+    hall.set_in_server(server, "FAREWELL_S", 60)
+    raw = hall.raw("<b>")
+
+    assert "cannot be a name" in raw.reason()
+    raw.sock.settimeout(0.2)
+    with pytest.raises(TimeoutError):  # a reset could discard an unread reason
+        raw.sock.recv(1)
 
 
 def test_guessing_the_code_is_limited(hall):

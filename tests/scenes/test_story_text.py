@@ -1,0 +1,20 @@
+"""How a story writes durations and long values."""
+
+import pytest
+
+from p2pkit.scenes.story_text import MAX_RESULT_CHARS, duration_text, quoted
+
+
+@pytest.mark.parametrize(
+    ("span_s", "text"),
+    [(0.01234, "12.3 ms"), (0.9994, "999 ms"), (0.9996, "1 s"), (12.34, "12.3 s")],
+)
+def test_a_duration_has_three_digits_and_its_unit(span_s, text):
+    assert duration_text(span_s) == text
+
+
+def test_only_a_text_beyond_the_limit_is_cut():
+    longest = "x" * MAX_RESULT_CHARS
+
+    assert quoted(longest) == f"“{longest}”"
+    assert quoted(longest + "y") == f"“{longest[:-1]}…”"
