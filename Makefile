@@ -50,7 +50,7 @@ NBVAL := --nbval-lax --nbval-current-env --nbval-cell-timeout=120 --timeout=240 
 
 .PHONY: help env lab nbgrader test test-all course thorough quick smoke lint style types \
 	conventions fmt notebooks browser docs-build docs bench image docker-test wheel-test \
-	windows-test playground playground-test clean
+	windows-test playground playground-test mutants clean
 
 help:
 	@echo "make lab          JupyterLab with the lectures and labs (ARGS=--no-browser is passed on)"
@@ -67,7 +67,7 @@ help:
 	@echo "make image        the Docker image; make docker-test tests it"
 	@echo "make wheel-test   install the wheel into an empty environment and try it"
 	@echo "make windows-test install on a Windows Python under Wine and try it"
-	@echo "make nbgrader, make browser, make bench, make clean"
+	@echo "make nbgrader, make browser, make bench, make mutants, make clean"
 
 # --- environment ------------------------------------------------------------------
 
@@ -218,7 +218,6 @@ playground-test: playground
 bench: $(VENV)/.bench
 	$(BIN)/python -m benchmarks $(ARGS)
 
-.PHONY: mutants
 mutants: $(VENV)/.mutants
 	PYTHONPATH=$(VENV)/mutants $(BIN)/python -m tests.repository.mutants $(ARGS)
 
