@@ -74,7 +74,8 @@ def _is_only_for_types(source: str, position: Position) -> bool:
         (part.lineno, part.col_offset)
         <= position
         < (part.end_lineno, part.end_col_offset)
-        for part in filter(None, parts)
+        for part in parts
+        if part is not None
     )
 
 
