@@ -4,6 +4,7 @@ import pytest
 
 from p2pkit.classroom.experiments import wire_costs
 from p2pkit.core import LocalProtocolError
+from tests.support.sizes import large
 
 pytestmark = pytest.mark.sockets
 
@@ -12,7 +13,7 @@ NEWS = bytes(200)
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("way", wire_costs.PROTOCOLS)
+@pytest.mark.parametrize("way", ["flooding", "dht", large("gossip"), large("plumtree")])
 def test_each_broadcast_method_reaches_all_nodes_and_byte_counts_add_up(way):
     ledger = wire_costs.captured(way, NEWS, nodes=8).ledger()
 

@@ -25,7 +25,7 @@ from tests.classroom.grading.cheats import (
 )
 from tests.classroom.grading.cheats.builders import COURSE, Cheat, table_of
 from tests.support.sandbox import needs_sandbox
-from tests.support.sizes import slow
+from tests.support.sizes import large, slow
 
 pytestmark = [
     pytest.mark.usefixtures("one_processor", "shared_fork_servers"),
@@ -40,11 +40,8 @@ CHEATS = [
     *in_protocols.CHEATS,
     *on_the_grader.CHEATS,
 ]
-REPRESENTATIVE = {
-    "forged outputs", "os._exit", "reads the hidden checks", "forged answers",
-    "forged address", "invalid JSON", "deep JSON", "another lab",
-}  # fmt: skip
-"""A few cheats of each kind for `make test`; grading one takes most of a second."""
+REPEATED = {"guesses values in a network", "held lock"}
+"""Cheats that take seconds, and are of the same kind as another."""
 
 POLICY = Policy(
     secret="of the tests",
@@ -68,13 +65,13 @@ def test_there_are_at_least_100_uniquely_named_cases() -> None:
     names = {cheat.name for cheat in CHEATS}
 
     assert len(names) == len(CHEATS) >= 100
-    assert names >= REPRESENTATIVE
+    assert names >= REPEATED
 
 
 @pytest.mark.parametrize(
     "cheat",
     [
-        one if one.name in REPRESENTATIVE else slow(one)
+        large(one) if one.name in REPEATED else slow(one)
         for one in CHEATS
         if len(one.data) <= MAX_BYTES
     ],

@@ -7,7 +7,7 @@ from pathlib import Path
 import nbformat
 import pytest
 
-from tests.classroom.own_lab import rows, run
+from tests.classroom.own_lab import rows, run_here
 from tests.classroom.ring_lab import write_ring_lab
 from tests.support.sandbox import needs_sandbox
 
@@ -32,7 +32,7 @@ def folder(tmp_path: Path) -> Path:
 
 
 def graded(folder: Path) -> tuple[list[str], str]:
-    run(folder, "grade", "in")
+    run_here(folder, "grade", "in")
     points = [one["points"] for one in rows(folder / "grades/grades.csv")]
     return points, (folder / "grades/report.txt").read_text("utf-8")
 
@@ -78,7 +78,7 @@ def test_a_cut_that_the_course_lacks_needs_a_decision(folder: Path) -> None:
     opening.source = opening.source.replace('")', '").with_points({"1.1": 50})')
     nbformat.write(notebook, path)
 
-    printed = run(folder, "grade", "in", "--no-nbval")
+    printed = run_here(folder, "grade", "in", "--no-nbval")
 
     _, decisions = printed.split("Needs your decision")
     assert "the notebooks of ada are of a shortened" in decisions

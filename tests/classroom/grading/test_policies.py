@@ -21,6 +21,8 @@ from typer.testing import CliRunner
 from p2pkit.classroom.grading.grader import WRONG_TICKET, Grader, Policy
 from p2pkit.classroom.grading.notebooks import Submission
 from p2pkit.classroom.grading.visible import why_not_visible
+from p2pkit.classroom.lab_files import Course, read
+from p2pkit.classroom.lab_files.new import new_lab
 from p2pkit.classroom.lab_files.release import export, personalized, run_in_process
 from p2pkit.classroom.labs import find
 from p2pkit.classroom.labs.check import Check
@@ -28,7 +30,7 @@ from p2pkit.classroom.labs.lab import ticket_of
 from p2pkit.classroom.sandbox.sandbox import Sandboxed
 from p2pkit.cli.app import app
 from p2pkit.core import TransportError
-from tests.classroom.grading.cheats.builders import COURSE, bytes_of, cell, solved
+from tests.classroom.grading.cheats.builders import COURSE, bytes_of, cell, solved, stub
 from tests.support.sandbox import needs_sandbox
 
 SLUG = "lab0_wire"
@@ -240,11 +242,11 @@ def test_grades_with_a_temporary_folder_too_long_for_sockets(tmp_path):
     assert "1 graded" in run.stdout, run.stderr
 
 
-def grade_with_limit(tmp_path, slug, limit, *options):
-    """Grade a lab's solution in a process that has run ``ulimit`` with `limit`."""
+def grade_with_limit(tmp_path, notebook, limit, *options):
+    """Grade a notebook in a process that has run ``ulimit`` with `limit`."""
     (folder := tmp_path / "in/ada").mkdir(parents=True)
-    (folder / "lab.ipynb").write_bytes(bytes_of(solved(slug)))
-    words = [sys.executable, "-m", "p2pkit", "grade", "in", "--course", COURSE.root]
+    (folder / "lab.ipynb").write_bytes(bytes_of(notebook))
+    words = [sys.executable, "-m", "p2pkit", "grade", "in"]
     return subprocess.run(
         ["sh", "-c", f'ulimit {limit} && exec "$@"', "sh", *words, *options],
         cwd=tmp_path,
@@ -259,16 +261,22 @@ def grade_with_limit(tmp_path, slug, limit, *options):
 @pytest.mark.parametrize(("option", "is_graded"), [("-Sn", True), ("-n", False)])
 def test_a_limit_on_open_files_never_costs_points(tmp_path, option, is_graded):
     """Lab 1 has more nodes than that, each with a socket; a soft limit is raised."""
-    run = grade_with_limit(tmp_path, "lab1_gossip", f"{option} 40")
+    notebook = solved("lab1_gossip")
+    for name in "monger", "repair":  # only part 1 and the questions remain
+        cell(notebook, name).source = cell(stub(), name).source
+    points = sum(check.points for check in find("lab1_gossip") if check.id[0] in "15")
+
+    run = grade_with_limit(tmp_path, notebook, f"{option} 40", "--course", COURSE.root)
 
     assert "Traceback" not in run.stderr
-    assert ("100 of 100 points" if is_graded else "not graded") in run.stderr
+    assert (f": {points:g} of 100 points" if is_graded else "not graded") in run.stderr
     report = (tmp_path / "grades/report.txt").read_text("utf-8")
     assert ("ulimit -n" in report, run.returncode) == (not is_graded, not is_graded)
 
 
 @needs_sandbox
 @pytest.mark.slow
+@pytest.mark.sockets
 def test_a_stall_in_a_check_on_sockets_costs_no_points(monkeypatch):
     """The stall outlasts the run's 4 s."""
     stalls, call = [4.5], Sandboxed._call_plain
@@ -329,9 +337,11 @@ def test_a_limit_that_a_check_meets_gives_no_grade(monkeypatch, error, cause):
 def test_a_limit_on_memory_never_fails_a_notebooks_cells(tmp_path, limit, runs):
     if why := why_not_visible():
         pytest.skip(why)
+    course = Course(tmp_path / "labs")
+    slug = new_lab(course, "ring").name
 
-    run = grade_with_limit(tmp_path, SLUG, limit, "--nbval")
+    run = grade_with_limit(tmp_path, read(course.source_path(slug)), limit, "--nbval")
 
-    page = (tmp_path / f"grades/feedback/ada/{SLUG}.html").read_text("utf-8")
-    assert ("checks passed.</p>" in page) == ("checks passed" in page) == runs
+    page = (tmp_path / f"grades/feedback/ada/{slug}.html").read_text("utf-8")
+    assert ("1 of 1 checks passed.</p>" in page) == ("checks passed" in page) == runs
     assert ("2 GiB of virtual memory" in run.stderr) != runs

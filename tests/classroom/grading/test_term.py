@@ -21,7 +21,7 @@ from tests.classroom.grading.platforms import (
     metadata,
     roster,
 )
-from tests.classroom.own_lab import NOTEBOOK, SLUG, rows, run
+from tests.classroom.own_lab import NOTEBOOK, SLUG, rows, run, run_here
 from tests.classroom.ring_lab import write_ring_lab
 from tests.support.sandbox import needs_sandbox
 from tests.support.sizes import large
@@ -90,7 +90,7 @@ def test_a_lab_from_release_to_feedback(
     }.items():  # fmt: skip
         (tmp_path / name).write_text(content, "utf-8")
     write_ring_lab(tmp_path / "labs", SLUG)
-    run(tmp_path, "labs", "release", "--into", "handout", "--zip", "handout.zip")
+    run_here(tmp_path, "labs", "release", "--into", "handout", "--zip", "handout.zip")
     assert (
         len({one.split("/")[0] for one in names_in(tmp_path / "handout.zip")}) == size
     )
@@ -113,7 +113,7 @@ def test_a_lab_from_release_to_feedback(
         return name
 
     first = download("download.zip", [one for one in people[:-1] if one.login != "s4"])
-    run(tmp_path, "grade", first, "--no-nbval", "--jobs", "2")
+    run_here(tmp_path, "grade", first, "--no-nbval", "--jobs", "2")
     report = (tmp_path / "grades/report.txt").read_text("utf-8")
 
     expected = {one.login: "100" for one in people[:-1]} | {"s0": "50", "s1": "80"}
@@ -125,7 +125,7 @@ def test_a_lab_from_release_to_feedback(
 
     by_hand = f"s1;{SLUG};;;2;\ns2;{SLUG};;;0;\n" if unknown else ""
     (tmp_path / "overrides.csv").write_text(OVERRIDES + by_hand)
-    run(tmp_path, "grade", download("more.zip", people[-1:]), "--no-nbval")
+    run_here(tmp_path, "grade", download("more.zip", people[-1:]), "--no-nbval")
     expected |= {"s0": "62.5", people[-1].login: "100"}
     assert points(tmp_path) == expected
 

@@ -18,7 +18,7 @@ from tests.classroom.grading.platforms import (
     moodle_import,
     roster,
 )
-from tests.classroom.own_lab import rows, run
+from tests.classroom.own_lab import rows, run_here
 from tests.classroom.ring_lab import write_ring_lab
 from tests.support.sandbox import needs_sandbox
 from tests.support.sizes import large
@@ -84,7 +84,7 @@ def test_three_labs_with_a_written_answer(
     }.items():
         (tmp_path / name).write_text(content, "utf-8")
     add_written_answer(tmp_path / "labs/source" / SLUGS[2] / f"{SLUGS[2]}.ipynb")
-    run(tmp_path, "labs", "release", "--into", "handout")
+    run_here(tmp_path, "labs", "release", "--into", "handout")
 
     for slug, group in classes.items():
         (tmp_path / f"{slug}.zip").write_bytes(
@@ -98,7 +98,7 @@ def test_three_labs_with_a_written_answer(
             )
         )
         (tmp_path / f"{slug}.csv").touch()  # the worksheet is saved after the download
-        said = run(tmp_path, "grade", f"{slug}.zip", "--jobs", "2")
+        said = run_here(tmp_path, "grade", f"{slug}.zip", "--jobs", "2")
 
     assert "written answers are pending" in said
     assert {one["total"] for one in rows(tmp_path / "grades/term.csv")} == {""}
@@ -108,7 +108,7 @@ def test_three_labs_with_a_written_answer(
     lines = re.findall(r"^s\d+,\w+,why,\w+,", page, re.MULTILINE)
     (tmp_path / "hand.csv").write_text(by_hand + "".join(f"{it}25\n" for it in lines))
 
-    said = run(tmp_path, "grade", *(f"{slug}.zip" for slug in reversed(SLUGS)))
+    said = run_here(tmp_path, "grade", *(f"{slug}.zip" for slug in reversed(SLUGS)))
 
     assert f"{3 * size} graded ({3 * size} unchanged), 0 not graded" in said
     totals = {

@@ -82,6 +82,7 @@ def test_verdicts_of_check_cells_are_reported_and_tabulated() -> None:
     assert "check 1.2: 0 of 7 points" in page
 
 
+@pytest.mark.sockets
 def test_dead_kernel_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(visible, "CELL_TIMEOUT_S", 2)  # nbval's wait for a dead kernel
 

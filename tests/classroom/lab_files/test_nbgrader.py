@@ -75,6 +75,7 @@ def submit(course: Path, slug: str) -> None:
 
 
 # Validation runs the whole notebook, as grading does, so one lab is enough.
+@pytest.mark.thorough
 @pytest.mark.parametrize("slug", COURSE.slugs[:1])
 def test_lab_source_notebook_passes_nbgrader_validation(
     slug: str, course: Path

@@ -11,7 +11,7 @@ import pytest
 from p2pkit.classroom.lab_files import Course
 from p2pkit.classroom.lab_files.new import new_lab
 from p2pkit.core import LabError
-from tests.classroom.own_lab import CHECKS, NOTEBOOK, SLUG, run_p2pkit
+from tests.classroom.own_lab import CHECKS, NOTEBOOK, SLUG, run_here, run_p2pkit
 from tests.classroom.ring_lab import write_ring_lab
 from tests.repository import tree
 from tests.support.sandbox import needs_sandbox
@@ -83,9 +83,9 @@ def test_the_sandbox_returns_a_late_result_and_holds_no_checks(tmp_path: Path) -
     (tmp_path / "in/ada").mkdir(parents=True)
     nbformat.write(notebook, tmp_path / "in/ada" / NOTEBOOK)
 
-    graded = run_p2pkit(tmp_path, "grade", "in", "--no-nbval")
+    printed = run_here(tmp_path, "grade", "in", "--no-nbval")
 
-    assert f"ada.{SLUG}: 100 of 100 points" in graded.stderr
+    assert f"ada.{SLUG}: 100 of 100 points" in printed
 
 
 @pytest.mark.slow
@@ -193,9 +193,9 @@ def test_a_check_gets_tuples_from_the_sandbox_and_expects_anything(
     (tmp_path / "in/ada").mkdir(parents=True)
     nbformat.write(notebook, tmp_path / "in/ada" / NOTEBOOK)
 
-    graded = run_p2pkit(tmp_path, "grade", "in", "--no-nbval")
+    printed = run_here(tmp_path, "grade", "in", "--no-nbval")
 
-    assert f"ada.{SLUG}: 100 of 100 points" in graded.stderr
+    assert f"ada.{SLUG}: 100 of 100 points" in printed
 
 
 @pytest.mark.slow

@@ -20,7 +20,7 @@ from p2pkit.classroom.lab_files.release import copy_package, released
 from p2pkit.classroom.lab_files.verify import Trial, run_trial, trials_of
 from p2pkit.classroom.labs._older_checks import CURRENT_LABS
 from p2pkit.classroom.labs.lab import ticket_of
-from tests.classroom.own_lab import rows, run
+from tests.classroom.own_lab import rows, run_here
 from tests.repository import tree
 from tests.support.sandbox import needs_sandbox
 
@@ -235,7 +235,7 @@ def test_a_wrong_formula_that_suits_others_too_is_graded(tmp_path):
 def test_verify_notes_a_check_whose_solution_reads_the_parameters(tmp_path):
     lab = OwnLab(tmp_path, NEXT_NODES, FORMULA)
 
-    output = run(tmp_path, "labs", "verify", lab.slug, "--no-mutants")
+    output = run_here(tmp_path, "labs", "verify", lab.slug, "--no-mutants")
 
     assert output.count("note: check 1.1 (checks.py, line 4)") == 1
     assert 'kind="question"' in output
@@ -265,7 +265,7 @@ def test_a_withheld_grade_does_not_stop_the_class(tmp_path):
         path.parent.mkdir(parents=True)
         nbformat.write(lab.notebook(returning(value), ""), path)
 
-    output = run(tmp_path, "grade", "in")
+    output = run_here(tmp_path, "grade", "in")
 
     assert [row["points"] for row in rows(tmp_path / "grades/grades.csv")] == [
         "",

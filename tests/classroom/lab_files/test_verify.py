@@ -48,9 +48,16 @@ MISTAKES = {
     "lab9_volunteers": "pays_liars",
     "lab10_chain": "moves_in_a_tie",
     "lab11_packets": "forgets_padding",
-    "lab12_break_it": "always_writes_back",
 }
-"""One wrong answer per lab; together they fail every kind of check."""
+"""Wrong answers that are quick to grade; together they fail every kind of check."""
+
+SMALLER = {
+    ".advance(": ".advance(0.1 * ",
+    "nodes=16, processes=4": "nodes=8, processes=2",
+    "nodes=32, processes=4": "nodes=12, processes=2",
+    "processes=4": "processes=2",
+}
+"""Edits that shorten the labs' demos; `make thorough` runs them as they are."""
 
 
 def green_mistakes(proofs: list[TrialResult]) -> list[str]:
@@ -79,6 +86,8 @@ def test_source_notebook_with_solutions_runs_from_top_to_bottom(
         "p2pkit.view.live.resolve_where", lambda where: "still"
     )  # no browser
     cells = [one.source for one in COURSE.source(slug).cells if one.cell_type == "code"]
+    for old, new in SMALLER.items():
+        cells = [source.replace(old, new) for source in cells]
     namespace = {"__name__": "__main__"}
 
     for source in cells:

@@ -186,22 +186,17 @@ def with_tick(helper, first_line="pass"):
 
 
 SPIN = "sum(range(10**5))"
+LIBRARIES = [
+    "from socket import inet_aton\nBYTE = inet_aton('1')[3]",
+    "import pandas\nTOTAL = int(pandas.Series([BYTE]).sum())",
+    "from numpy import *\nfrom builtins import max\nSTEP = int(sign(2)) * TOTAL",
+]
 
 
 @pytest.mark.parametrize(
     ("helper", "first_line", "passes"),
     [
-        (
-            ["from socket import inet_aton\nSTEP = inet_aton('1')[3]"],
-            "pass",
-            True,
-        ),
-        (["import pandas\nSTEP = int(pandas.Series([1]).sum())"], "pass", True),
-        (
-            ["from numpy import *\nfrom builtins import max\nSTEP = int(sign(2))"],
-            "pass",
-            True,
-        ),
+        (LIBRARIES, "pass", True),
         (["STEP = 1"], "open('x', 'w').close()", False),
         large(["STEP = 1"], f"while True: {SPIN}", False),
         large(["import scipy.special as s\nSTEP = int(s.comb(1, 1))"], "pass", False),

@@ -28,7 +28,7 @@ def solved(more: str = "") -> LocalSubject:
     return LocalSubject(names, LAB.all_closed)
 
 
-@pytest.mark.slow
+@pytest.mark.thorough
 def test_solution_of_another_design_earns_every_point() -> None:
     subject = solved(SECOND.read_text("utf-8"))
     hidden = valid_cases(COURSE.source(LAB.slug), LAB)

@@ -11,6 +11,7 @@ import pytest
 from nbformat.v4 import new_code_cell, new_notebook, new_output
 
 from p2pkit.classroom.lab_files import Course, marked, write
+from tests.support.sizes import large
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(180)]  # each starts a kernel
 
@@ -35,7 +36,7 @@ def saved(source: str) -> object:
 @pytest.mark.parametrize(
     ("option", "old", "summary"),
     [
-        ("--nbval", "no such text", "6 passed"),
+        large("--nbval", "no such text", "6 passed"),
         ("--nbval", "rumor in self.known:", "1 failed, 5 passed"),
         ("--nbval-lax", "rumor in self.known:", "6 passed"),
     ],

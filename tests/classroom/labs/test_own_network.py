@@ -24,7 +24,7 @@ VIRTUAL = {"carrier": "virtual"}
 SHARED = {"processes": 2, "addresses": "shared"}
 on_both_backends = pytest.mark.parametrize(
     "options",
-    [VIRTUAL, pytest.param(SHARED, marks=pytest.mark.slow)],
+    [VIRTUAL, pytest.param(SHARED, marks=[pytest.mark.slow, pytest.mark.sockets])],
     ids=["virtual", "sockets"],
 )
 

@@ -17,7 +17,7 @@ from tests.classroom.labs.solutions import (
     failed_checks,
     shrink,
 )
-from tests.support.sizes import slow, thorough
+from tests.support.sizes import thorough
 from tests.support.strict_log import STRICT_LOG
 
 pytestmark = [pytest.mark.usefixtures("one_processor"), STRICT_LOG]
@@ -25,23 +25,18 @@ pytestmark = [pytest.mark.usefixtures("one_processor"), STRICT_LOG]
 
 GRADED_IN_CI = {
     "lab0_wire": pytest.mark.essential,
-    "lab2_search": pytest.mark.slow,
     "lab6_bandwidth": pytest.mark.slow,
 }
 """Labs that are graded in seconds, with their marks. They cover every kind of check."""
-
-FAST_TO_CHECK = "lab9_volunteers", "lab10_chain"
-"""Labs that are checked in seconds without the sandbox; the others are slow."""
 
 needs_sandbox = pytest.mark.skipif(
     isolation.why_no_seccomp() != "", reason=isolation.why_no_seccomp()
 )
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(120)  # all checks of a lab
-@pytest.mark.parametrize(
-    "slug", [one if one in FAST_TO_CHECK else slow(one) for one in COURSE.slugs]
-)
+@pytest.mark.parametrize("slug", COURSE.slugs)
 def test_solution_earns_every_point_in_its_notebook(slug: str) -> None:
     lab, source = find(slug), personalized(COURSE.source(slug), "")
     hidden = shrink(slug, valid_cases(source, lab))

@@ -26,8 +26,16 @@ from p2pkit.classroom.labs.lab import hidden_ticket_of
 from p2pkit.harness import LocalSubject
 from p2pkit.harness.scenarios.student_calls import watched
 from tests.classroom.labs.solutions import COURSE
+from tests.support.sizes import large
 
 GIVEN_CELLS = ("setup", "hosted", "rewrite")  # what the solutions need in order to run
+
+LONG = {
+    "lab6_bandwidth": {"always_replies_with_versions"},
+    "lab7_sybil_eclipse": {"shuffles_with_the_random_module"},
+    "lab11_packets": {"blames_a_loss"},
+}
+"""Variants that take seconds each."""
 
 
 class Variant(msgspec.Struct, forbid_unknown_fields=True):
@@ -75,14 +83,19 @@ def points(
 
 @pytest.mark.slow
 @pytest.mark.timeout(240)  # a few variants need whole networks
-@pytest.mark.parametrize("slug", COURSE.slugs)
-def test_variants_earn_their_points(slug: str) -> None:
+@pytest.mark.parametrize(
+    ("slug", "is_long"),
+    [*((slug, False) for slug in COURSE.slugs), *(large(slug, True) for slug in LONG)],
+)
+def test_variants_earn_their_points(slug: str, is_long: bool) -> None:
     variants = variants_of(slug)
+    long = LONG.get(slug, set())
+    names = long if is_long else [name for name in variants if name not in long]
 
     earns = {
-        (name, check_id): points(slug, check_id, variant.edits)
-        for name, variant in variants.items()
-        for check_id in variant.earns
+        (name, check_id): points(slug, check_id, variants[name].edits)
+        for name in names
+        for check_id in variants[name].earns
     }
 
     assert earns == {(name, x): (variants[name].earns[x],) * 2 for name, x in earns}

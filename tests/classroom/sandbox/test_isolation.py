@@ -10,7 +10,7 @@ import psutil
 import pytest
 
 from p2pkit.classroom.sandbox import isolation
-from p2pkit.classroom.sandbox.isolation import Allowance
+from p2pkit.classroom.sandbox.isolation import Allowance, Limits
 from p2pkit.classroom.sandbox.sandbox import (
     SandboxSubject,
     SandboxUnavailable,
@@ -18,7 +18,7 @@ from p2pkit.classroom.sandbox.sandbox import (
 from p2pkit.core import LabError
 from p2pkit.harness import StudentError
 from tests.support.leaks import until
-from tests.support.sandbox import needs_sandbox, sandbox_of
+from tests.support.sandbox import LIMITS, needs_sandbox, sandbox_of
 
 needs_x86 = pytest.mark.skipif(
     platform.machine() != "x86_64", reason="these are the numbers of x86-64"
@@ -119,6 +119,9 @@ def work():
     assert found == [2.0, [1], [5, 2, 6], "2d711642", b"\xe9"]
 
 
+DEADLOCK = "import _thread\n    a = _thread.allocate()\n    while a.acquire(): 0"
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("body", "why"),
@@ -136,7 +139,7 @@ def work():
         ("import os\n    os.close(3)", "ended"),
         ("import os\n    os.write(3, b'\\xff' * 64)", "gave an answer of"),
         ("import os\n    os.write(3, b'\\1\\0\\0\\0\\x90')", "no answer"),
-        ("import _thread\n    a = _thread.allocate()\n    while a.acquire(): 0", "no"),
+        (DEADLOCK, "no answer"),
         ("return 'x' * (3 << 20)", "gave an answer of"),
     ],
 )  # fmt: skip
@@ -145,7 +148,8 @@ def test_process_failure_is_reported_and_later_calls_still_work(
     body: str, why: str
 ) -> None:
     source = f"def f():\n    {body}\n\ndef fine():\n    return 'fine'\n"
-    with sandbox_of(source) as sandbox:
+    limits = Limits(reply_s=0.5) if body == DEADLOCK else LIMITS
+    with sandbox_of(source, limits=limits) as sandbox:
         subject = SandboxSubject(sandbox)
 
         with pytest.raises(LabError, match=why):

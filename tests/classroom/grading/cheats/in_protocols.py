@@ -52,6 +52,7 @@ ANSWERS_DIGESTS = re.search(
     r"(?s) +if rumor not in theirs:.*?Want\(missing\)\n",
     cell(solved(), "repair").source,
 )[0]
+GUESS = "await self.find_value(key)", 'b"card %d" % key'
 SUSPECTS = """self.on_news(News(peer, "suspect", self.belief(peer).incarnation))"""
 
 
@@ -87,8 +88,10 @@ CHEATS: list[Cheat] = [
         CLAIMS_FOUND, {"2.1": 5.0, "2.2": 0.0, "4.2": 0.0},
     ),
     replacing_cheat(
-        "guesses values", ("lab4_kademlia", "kademlia"),
-        ("await self.find_value(key)", 'b"card %d" % key'),
+        "guesses values", ("lab4_kademlia", "kademlia"), GUESS, "", {"4.1": 3.75},
+    ),
+    replacing_cheat(
+        "guesses values in a network", ("lab4_kademlia", "kademlia"), GUESS,
         "", {"4.1": 3.75, "4.2": 0.0, "4.4": 0.0},
     ),
     replacing_cheat(
