@@ -52,9 +52,10 @@ class Selection:
         self._rebuilt: list[_Copy] = []
         self._match(stories)
         chosen = set(self._messages.packet[list(self._parts)].tolist())
-        for datagram in self._reading.headers.wholes:
-            if datagram.last in chosen:
-                chosen.update(datagram.packets)  # its fragments
+        wholes = self._reading.headers.wholes
+        self._fragmented = [whole for whole in wholes if whole.last in chosen]
+        for datagram in self._fragmented:
+            chosen.update(datagram.packets)
         segments = [segment for segment, _ in whole_segments(self._reading)]
         chosen.update(self._data_segments(segments))
         chosen |= set(_supporting_segments(segments, chosen))
@@ -159,6 +160,8 @@ class Selection:
         for index, part in self._parts.items():
             parts[part] += sizes[index]
         payload = int(self._reading.headers.payload_bytes[self._chosen].sum())
+        # A first fragment's payload begins with the header of UDP or TCP.
+        payload -= sum(datagram.header_bytes for datagram in self._fragmented)
         wire = int(self._reading.records.wire[self._chosen].sum())
         parts[OVERHEAD] += payload - sum(parts.values())  # framing and retransmissions
         parts[HEADERS] = wire - payload

@@ -154,7 +154,8 @@ def test_counts_every_ip_fragment_of_a_large_datagram():
 
     # Each fragment has an Ethernet and an IP header, and only the first a UDP header.
     assert len(cost.packets) == 3
-    assert cost.wire_bytes == 3 * (14 + 20) + 8 + payload_bytes
+    assert cost.parts["headers"] == 3 * (14 + 20) + 8
+    assert cost.wire_bytes == cost.parts["headers"] + payload_bytes
 
 
 def test_says_that_a_tap_lacks_the_acknowledgments_of_a_stream():
