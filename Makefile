@@ -28,15 +28,6 @@ COMPUTING := not (sockets or browser or alone)
 WAITING := sockets and not (browser or alone)
 BROWSING := browser and not alone
 
-# Runs the groups' tests that match the marker expression $(1). CPU-bound tests and
-# browsers get one core each. Tests of processes and sockets mostly wait, so three files
-# run at a time.
-define run_tests
-$(PYTEST) -m "$(1) and $(COMPUTING)" -n 2 --dist worksteal $(2)
-$(PYTEST) -m "$(1) and $(WAITING)" -n 3 --dist loadfile
-$(PYTEST) -m "$(1) and $(BROWSING)" -n 2 --dist loadfile
-endef
-
 SMOKE_TESTS := $(addprefix tests/,core faults sim docs/test_examples.py)
 NOTEBOOKS := $(wildcard notebooks/*.ipynb)
 LECTURE_TESTS := tests/notebooks/run_lectures.py
@@ -114,14 +105,19 @@ $(VENV)/.mutants: $(VENV)/.dev
 lab: $(VENV)/.student
 	$(BIN)/p2pkit lab $(ARGS)
 
+# CPU-bound tests and browsers get one core each. Tests of processes and sockets mostly
+# wait, so more files run at a time; the few browser tests of `make test` join them.
 test: style
-	$(call run_tests,$(FAST),$(WITH_LECTURES))
+	$(PYTEST) -m "$(FAST) and $(COMPUTING)" -n 2 --dist worksteal $(WITH_LECTURES)
+	$(PYTEST) -m "$(FAST) and ($(WAITING) or $(BROWSING))" -n 3 --dist loadfile
 	$(PYTEST) $(NBVAL) $(FIRST_LAB)
 
 # Only what `make test` leaves out: `make test test-all` runs everything once.
 test-all: env
 	$(MAKE) --no-print-directory -j 2 nbgrader types
-	$(call run_tests,$(SLOW),--timeout=300)
+	$(PYTEST) -m "$(SLOW) and $(COMPUTING)" -n 2 --dist worksteal --timeout=300
+	$(PYTEST) -m "$(SLOW) and $(WAITING)" -n 4 --dist loadfile
+	$(PYTEST) -m "$(SLOW) and $(BROWSING)" -n 2 --dist loadfile
 	$(PYTEST) -m "alone and $(USUAL)"
 	$(MAKE) --no-print-directory course
 

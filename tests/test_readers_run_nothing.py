@@ -26,6 +26,8 @@ from p2pkit.observe.capture import Packets
 from p2pkit.protocols import PROTOCOLS, Kademlia
 from tests.classroom.grading.terms import LABS, Term, notebook
 
+pytestmark = pytest.mark.slow  # it loads every add-on
+
 STORED = Path(__file__).parent / "data" / "stored-0.1.0"
 NAMES = pytest.mark.parametrize(
     "name", ["planted.Thing", "planted:Thing", "planted.py"]

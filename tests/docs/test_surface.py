@@ -99,6 +99,7 @@ def test_every_public_command_option_exists() -> None:
     assert {command: some for command, some in lost.items() if some} == {}
 
 
+@pytest.mark.slow
 def test_every_documented_name_is_listed_as_public() -> None:
     assert surface.missing() == [], "run: python -m tests.docs.surface"
 

@@ -22,7 +22,7 @@ from tests.notebooks.lectures import (
     read,
     under_test,
 )
-from tests.support.sizes import slow
+from tests.support.sizes import essential, slow
 
 NBVAL = ["--nbval-lax", "--nbval-current-env", "--nbval-cell-timeout=240"]
 NBVAL += ["-o", f"pythonpath={shlex.quote(str(ROOT))}"]
@@ -52,7 +52,7 @@ def run_module(*arguments, cwd):
 
 
 @pytest.mark.parametrize(
-    "lecture", [FIRST, *map(slow, OTHERS)], ids=lambda one: one.stem
+    "lecture", [essential(FIRST), *map(slow, OTHERS)], ids=lambda one: one.stem
 )
 def test_lecture_runs(lecture):
     """The executed lecture stays in build/, where `make docs` finds it."""

@@ -27,7 +27,7 @@ SIGNS = {
 }
 OPERATORS = {"and", "or", "not"}
 
-ADDON_FOLDERS = {"aio", "classroom", "harness", "systems", "site"}
+ADDON_FOLDERS = {"aio", "classroom", "harness", "systems", "notebooks", "site"}
 """The folders, in the package and here, whose tests get the marker ``addon``."""
 
 

@@ -108,6 +108,7 @@ def test_an_agent_joins_and_each_side_lists_the_other(options: list[str]) -> Non
     asyncio.run(scenario())
 
 
+@pytest.mark.alone
 def test_each_side_detects_a_failure_on_the_other() -> None:
     async def scenario() -> None:
         watch = EventLog()
