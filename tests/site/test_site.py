@@ -129,8 +129,11 @@ def test_a_guess_is_revealed_and_a_slider_changes_its_plot(site, tab):
     tab.goto(f"{site}/course/kademlia.html")
     predict = tab.locator(".p2pkit-predict").first
     explore = tab.locator(".p2pkit-explore").first
-    assert not explore.is_visible()
+    assert explore.is_visible()
+    folded = tab.locator("details.section > p").first
+    assert not folded.is_visible()
     tab.locator("details.section > summary").click()  # When does this fail?
+    assert folded.is_visible()
     before = predict.inner_text(), explore.locator("img:visible").get_attribute("src")
 
     predict.locator("input").fill("123")
