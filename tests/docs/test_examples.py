@@ -13,6 +13,7 @@ from tests.support.kernel import started
 from tests.support.strict_log import STRICT_LOG
 
 pytestmark = [pytest.mark.sockets, STRICT_LOG]
+pytest_plugins = ["tests.support.strict_log"]  # the short list runs without conftest.py
 
 
 PAGES = [

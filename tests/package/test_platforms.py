@@ -1,6 +1,8 @@
 """The extra `student` resolves to binary wheels on the platforms of docs/install.md."""
 
 import re
+import subprocess
+import sys
 import tomllib
 
 import pytest
@@ -69,3 +71,13 @@ def test_libtorrent_is_required_only_where_it_has_a_wheel(
     }
 
     assert any(one.marker.evaluate(environment) for one in clients) == is_installed
+
+
+@pytest.mark.slow
+def test_the_short_list_for_other_platforms_finds_its_tests_and_fixtures():
+    arguments = ["@tests/package/short_list.txt", "--setup-plan", "-q"]
+    command = [sys.executable, "-m", "pytest", *arguments]
+
+    done = subprocess.run(command, cwd=tree.ROOT, capture_output=True, text=True)
+
+    assert done.returncode == 0, done.stdout + done.stderr
