@@ -10,10 +10,11 @@ from matplotlib import pyplot
 from tests.docs.blocks import BLOCK
 from tests.repository import tree
 from tests.support.kernel import started
-from tests.support.strict_log import STRICT_LOG
+from tests.support.strict_log import STRICT_LOG, strict_log
+
+__all__ = ["strict_log"]  # a fixture; the short list runs without conftest.py
 
 pytestmark = [pytest.mark.sockets, STRICT_LOG]
-pytest_plugins = ["tests.support.strict_log"]  # the short list runs without conftest.py
 
 
 PAGES = [
