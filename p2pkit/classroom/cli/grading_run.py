@@ -13,7 +13,7 @@ from p2pkit.classroom.cli.course import (
 )
 from p2pkit.classroom.grading.attempts import Attempt, Download
 from p2pkit.classroom.grading.batch import Batch, Outcome, Task
-from p2pkit.classroom.grading.downloads import Remark
+from p2pkit.classroom.grading.downloads import Remark, SpareRemark
 from p2pkit.classroom.grading.earlier import EarlierGrades
 from p2pkit.classroom.grading.folder import UNGRADED, GradesFolder
 from p2pkit.classroom.grading.gradebook import Grade
@@ -137,9 +137,18 @@ class GradingRun:
             graded = sum(not grade.result.refused for grade in listed)
             say(f"{pluralize(graded, 'grade')} written{_open_totals(listed)}: {where}")
             return
-        failed = self._count_failed() + len(self.outcomes) - len(ran)
-        say(f"{self._totals(ran)}, {failed} not graded: {where}")
-        if failed and not ran:
+        self._summarize_downloads(ran, where)
+
+    def _summarize_downloads(self, ran: Sequence[Outcome], where: str) -> None:
+        spares = {
+            remark.path for remark in self.remarks if isinstance(remark, SpareRemark)
+        }
+        failed = self._count_failed(spares) + len(self.outcomes) - len(ran)
+        totals = f"{self._totals(ran)}, {failed} not graded"
+        if spares:
+            totals += f", {pluralize(len(spares), 'spare upload')} left out"
+        say(f"{totals}: {where}")
+        if (failed or spares) and not ran:
             raise SystemExit(1)
 
     def _totals(self, ran: Sequence[Outcome]) -> str:
@@ -156,7 +165,7 @@ class GradingRun:
         kept = sum(outcome.was_kept for outcome in graded)
         return f"{len(graded)} graded ({kept} unchanged){_open_totals(finals)}"
 
-    def _count_failed(self) -> int:
+    def _count_failed(self, spares: set[Path]) -> int:
         """Count this run's files that are not attempts, or may count for no student."""
         histories = self.folder.histories.values()
         open_ids = {
@@ -167,7 +176,7 @@ class GradingRun:
         }
         open_ids |= self.folder.chooser.unsettled.keys()
         attempts = {attempt.id for attempt in self.attempts} & open_ids
-        return len(attempts) + len({remark.path for remark in self.remarks})
+        return len(attempts) + len({remark.path for remark in self.remarks} - spares)
 
     def _may_run_notebooks(self, private: Sequence[Path | None]) -> bool:
         """Return whether a whole notebook can be run safely; if not, add a caveat."""

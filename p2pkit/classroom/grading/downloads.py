@@ -47,6 +47,10 @@ class Remark(NamedTuple):
     sentence: str
 
 
+class SpareRemark(Remark):
+    """A remark on a notebook that came beside the one that stands for a submission."""
+
+
 class Files:
     """Reads folders and archives alike, and records what it cannot read.
 

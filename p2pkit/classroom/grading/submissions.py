@@ -30,6 +30,7 @@ from p2pkit.classroom.grading.downloads import (
     NOTEBOOK,
     Files,
     Remark,
+    SpareRemark,
     is_archive,
     is_folder,
 )
@@ -266,7 +267,8 @@ class Collection:
             if attempt:
                 how = "the handout without any work" if attempt.is_untouched else how
                 unless = f', unless [attempts] has {attempt.id} = "counts"'
-            self._remark(other.file, f"{how}; {best.file} counts for {who}{unless}")
+            sentence = f"{how}; {best.file} counts for {who}{unless}"
+            self.remarks.append(SpareRemark(other.file, sentence))
             self.remarks_of[other.download].append(self.remarks[-1])
 
     def _add_download(self, folder: Path, attempts: list[Attempt]) -> Iterator[Attempt]:

@@ -67,6 +67,18 @@ def test_a_settled_course_prints_only_its_totals(term: Term) -> None:
     ]
 
 
+def test_spare_uploads_are_not_counted_as_failures(term: Term) -> None:
+    term.write(f"in/ada/{SLUG}.ipynb", notebook(80))
+    term.write(f"in/ada/{SLUG}-Copy1.ipynb", notebook(70))
+    term.write(f"in/ada/{SLUG}-Copy2.ipynb", notebook(80))
+    term.write("in/ben/answers.pdf", "no notebook")
+
+    term.grade("in")
+
+    totals = "1 graded (0 unchanged), 1 not graded, 2 spare uploads left out: see"
+    assert totals in term.printed
+
+
 def test_a_cause_of_the_whole_class_is_said_once(term: Term) -> None:
     set_date("sheet.csv", 8)
     term.grade("a.zip")
