@@ -107,6 +107,9 @@ def _lost_points(checks: Sequence[CheckResult]) -> Iterator[str]:
 
 
 def _total(result: Result) -> str:
+    if result.refused and result.doubts and not result.checks:
+        # The reason could tell a student how to make a wrong answer pass.
+        return "Not graded: the grade is withheld until the teacher has reviewed it"
     if result.refused:
         return f"Not graded: {result.refused}"
     return f"{result.earned:g} of {result.points:g} points"
@@ -231,8 +234,9 @@ def _hidden_html(case: CaseResult, other_settings: Sequence[str]) -> str:
     if other_settings:
         parts.append(
             "It had another seed, and these settings differed from the visible case: "
-            f"{text_html(', '.join(other_settings))}. If only this case failed, does "
-            "your code assume a fixed value for one of them?</p>"
+            f"{text_html(', '.join(other_settings))}. If only this case failed, one "
+            "possible cause is code that assumes a fixed value for one of them. The "
+            "seed can also change the data, and the order and timing of events.</p>"
         )
     else:
         parts.append("It had the settings of the visible case, and another seed.</p>")
