@@ -15,6 +15,7 @@ from p2pkit.classroom.lab_files.verify import (
 from p2pkit.classroom.labs import LabSession, find, lab0_wire, lab4_kademlia
 from p2pkit.classroom.labs.lab0_wire import Ping, PingProtocol, Pong
 from p2pkit.classroom.labs.lab4_kademlia import FindValue, KademliaProtocol, Value
+from p2pkit.classroom.labs.lab5_failure_detection import DetectorProtocol
 from p2pkit.core import Contact, LabError, RequestTimeout
 from p2pkit.harness import LocalSubject, OneNode
 from tests.classroom.labs.solutions import COURSE
@@ -111,3 +112,18 @@ def test_an_earlier_answer_may_use_the_names_of_protocol() -> None:
             return self.contacts()
 
     assert one_node(Mine, lab4_kademlia).ask("bucket", 0) == [7]
+
+
+def test_started_s_is_the_time_of_the_bootstrap_unless_an_answer_sets_it() -> None:
+    class Mine(DetectorProtocol):
+        def __init__(self, ctx: Any, config: Any) -> None:
+            super().__init__(ctx, config)
+            self.started_s = ctx.now()
+
+    members = [OneNode(DetectorProtocol), OneNode(Mine)]
+
+    for member in members:
+        member.wait(3.0)
+        member.node.bootstrap(member.neighbors)
+
+    assert [member.node.started_s for member in members] == [3.0, 0.0]

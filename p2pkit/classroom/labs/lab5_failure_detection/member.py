@@ -29,6 +29,13 @@ RETRANSMIT_FACTOR = 3
 """Retransmission multiplier: an update is sent this many times log2(group size)."""
 
 
+class _StartTime:
+    """Like a property, but a subclass may assign its own value to the same name."""
+
+    def __get__(self, member: "DetectorProtocol | None", owner: type) -> Any:
+        return self if member is None else member._lab_started_s
+
+
 class DetectorProtocol(LabProtocol):
     """A `Protocol` with periods; any peer's `Ack` answers the requests with its tag.
 
@@ -53,13 +60,14 @@ class DetectorProtocol(LabProtocol):
     description = "p2pkit.classroom._lab_descriptions:MEMBERS"
     _requests = (Ping, PingReq)
     _replies = (Ack,)
+    started_s = _StartTime()
 
     def __init__(self, ctx: Context, config: Any) -> None:
         super().__init__(ctx, config)
         self.me: Address = ctx.me.address
         self.others: list[Address] = []
         self.down: dict[Address, float] = {}
-        self.started_s = ctx.now()
+        self._lab_started_s = ctx.now()
         self._tag = 0
         self._updates: dict[Address, News] = {}
         self._sends_left: dict[Address, int] = {}
@@ -119,7 +127,7 @@ class DetectorProtocol(LabProtocol):
     def bootstrap(self, contacts: Sequence[Address]) -> None:
         """Store the other members, and start at a random point of a period."""
         self.others = list(contacts)
-        self.started_s = self.ctx.now()
+        self._lab_started_s = self.ctx.now()
         self.ctx.after(self.ctx.rng.random() * self.config.period_s, self._on_period)
 
     def receive(self, sender: Address, message: Any) -> Any:
