@@ -7,7 +7,7 @@ from importlib import import_module
 
 import pytest
 
-from p2pkit.classroom.lab_files import marked
+from p2pkit.classroom.lab_files import marked, released
 from p2pkit.core import Message
 from tests.classroom.labs.solutions import COURSE
 
@@ -25,6 +25,16 @@ def test_each_message_that_a_solution_builds_is_listed(slug: str) -> None:
 
     listed = re.findall(r'listing\("[\w.]+\.wire", "(\w+)"\)', text)
     assert {name for name in classes if issubclass(wire[name], Message)} <= set(listed)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("slug", COURSE.slugs)
+def test_handout_names_its_answers_and_runs_all_checks(slug: str) -> None:
+    cells = [cell.source for cell in released(COURSE.source(slug)).cells]
+    answers = {name for check in COURSE.lab(slug) for name in check.answers}
+
+    assert answers <= set(re.findall(r"answer\w*", "\n".join(cells)))
+    assert "lab.grade()" in cells
 
 
 def closing_cells(slug: str) -> list[str]:

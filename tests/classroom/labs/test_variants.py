@@ -7,6 +7,7 @@ that they concern. Unlike the files in ``wrong/``, they are not graded as whole 
 import re
 import tomllib
 from functools import cache
+from itertools import product
 from typing import Any
 
 import msgspec
@@ -31,7 +32,8 @@ from tests.support.sizes import large
 GIVEN_CELLS = ("setup", "hosted", "rewrite")  # what the solutions need in order to run
 
 LONG = {
-    "lab6_bandwidth": {"always_replies_with_versions"},
+    "lab5_failure_detection": {"late_failure"},
+    "lab6_bandwidth": {"always_replies_with_versions", "polls_for_its_period"},
     "lab7_sybil_eclipse": {"shuffles_with_the_random_module"},
     "lab11_packets": {"blames_a_loss"},
 }
@@ -99,6 +101,67 @@ def test_variants_earn_their_points(slug: str, is_long: bool) -> None:
     }
 
     assert earns == {(name, x): (variants[name].earns[x],) * 2 for name, x in earns}
+
+
+def losses_by_secret(slug: str, name: str, secrets: int) -> dict[str, list[int]]:
+    """Return the secrets under which a variant loses points, by one-node check."""
+    lab = find(slug)
+    variant = variants_of(slug)[name]
+    subject = edited(slug, variant.edits)
+    hidden = valid_cases(source_of(slug), lab)
+    check_ids = [x for x in variant.earns if lab[x].kind == "one peer"]
+    losses: dict[str, list[int]] = {}
+    for check_id, secret in product(check_ids, range(secrets)):
+        ticket = hidden_ticket_of(f"secret-{secret}")
+        for sizes in hidden[check_id]:
+            case = lab.case(check_id, "generic", ticket, sizes.given)
+            with watched():
+                verdict = lab[check_id].examine(subject, case)
+            if verdict.share < 1:
+                losses.setdefault(check_id, []).append(secret)
+    return losses
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize(
+    ("slug", "secrets"),
+    [
+        ("lab0_wire", 2),
+        ("lab2_search", 2),
+        ("lab5_failure_detection", 5),
+        *(large(slug, 50) for slug in COURSE.slugs),
+    ],
+)
+def test_right_variants_earn_full_points_under_any_secret(
+    slug: str, secrets: int
+) -> None:
+    lab = find(slug)
+    right = [
+        name
+        for name, variant in variants_of(slug).items()
+        if all(lab[x].points == earns for x, earns in variant.earns.items())
+    ]
+
+    losses = {name: losses_by_secret(slug, name, secrets) for name in right}
+
+    assert {name: lost for name, lost in losses.items() if lost} == {}
+
+
+@pytest.mark.parametrize("slug", COURSE.slugs)
+def test_each_exercise_that_waits_has_a_variant_that_polls(slug: str) -> None:
+    waits = re.compile(r"\bawait self\.|\.after\(").search
+    exercises = [pair for pair in marked(source_of(slug)) if pair[1].solution]
+    waiting = {mark.grade_id for cell, mark in exercises if waits(cell.source)}
+
+    polling = {
+        edit.cell
+        for name, variant in variants_of(slug).items()
+        if name.startswith("polls_")
+        for edit in variant.edits
+    }
+
+    assert waiting <= polling
 
 
 def advice(slug: str, mistake: str, check_id: str) -> list[str]:

@@ -7,6 +7,7 @@ from p2pkit.classroom.labs._advice import (
     SOCKETS_ADVICE,
     first_advice_only,
 )
+from p2pkit.classroom.labs._deadlines import MAX_LATE_SHARE, is_on_schedule
 from p2pkit.classroom.labs._repeatable import same_contents
 from p2pkit.classroom.labs._runs import also_visible, configured, on_sockets, verdict_on
 from p2pkit.classroom.labs.check import Case, check, deduction, essential, exact, near
@@ -180,14 +181,15 @@ def _check_schedule(subject: Subject, case: Case) -> Finding:
     node.ask("ping", 3, 5)
     tries = node.wait(3 * case["tries"] * timeout_s)
     ends_s = [entry.at_s for entry in node.ctx.log if entry.kind == "event"]
-    times_s = [round(at_s, 2) for at_s in (*(ping.at_s for ping in tries), *ends_s)]
+    times_s = [*(ping.at_s for ping in tries), *ends_s]
+    shown_s = [round(at_s, 2) for at_s in times_s[:8]]
     peers = sorted({node.name_of(ping.to) for ping in tries})
-    is_timely = times_s == [number * timeout_s for number in range(len(times_s))]
+    is_timely = is_on_schedule(times_s, timeout_s)
     finding = ask(
         "each try goes to the contact that was named, and waits for one timeout",
         not tries or (is_timely and peers == ["neighbor 3"]),
         f"tries to neighbor 3 and then GaveUp, {timeout_s:g} s apart",
-        f"tries to {', '.join(peers)}; they and the event came at {times_s[:8]} s",
+        f"tries to {', '.join(peers)}; they and the event came at {shown_s} s",
         "does the ping go to `self.contacts[place]`?"
         if is_timely
         else "does each try wait for `self.config.timeout_s`?",
@@ -306,6 +308,8 @@ def _check_pong_clock(subject: Subject, case: Case) -> Finding:
     def clock_after(node: OneNode, heard: wire.Ping | wire.Pong) -> int:
         node.ask("ping", 1, 5)
         node.hear(1, heard)
+        if isinstance(heard, wire.Pong):  # the node may poll for it
+            node.wait(MAX_LATE_SHARE * _config(case).timeout_s)
         node.ask("ping", 1, 6)
         return max((packet.message.clock for packet in node.take()), default=0)
 

@@ -9,6 +9,7 @@ from typing import Any
 from p2pkit.classroom.labs._advice import (
     SOCKETS_ADVICE,
 )
+from p2pkit.classroom.labs._deadlines import MAX_LATE_SHARE, next_sent, wait_longer
 from p2pkit.classroom.labs._repeatable import same_run
 from p2pkit.classroom.labs._runs import (
     also_visible,
@@ -853,7 +854,11 @@ def exchanges_digests(subject: Subject, case: Case) -> Verdict:
     for text in sorted((RUMOR, RUMOR_2), key=rumor_id, reverse=True):
         node.hear(0, Tell(text))
     held_ids = tuple(sorted(map(rumor_id, (RUMOR, RUMOR_2))))
-    sent = node.wait(4 * config_of(case).repair_s)
+    period_s = config_of(case).repair_s
+    sent = node.wait(4 * period_s)
+    if sum(isinstance(packet.message, Digest) for packet in sent) == 3:
+        # The fourth period may have only just begun.
+        sent += next_sent(node, Digest, MAX_LATE_SHARE * period_s)
     digests = [packet.message for packet in sent if isinstance(packet.message, Digest)]
     periodic = ask(
         "once a period it sends one peer the ids of all it holds, sorted",
@@ -876,7 +881,7 @@ def exchanges_digests(subject: Subject, case: Case) -> Verdict:
         "compare the two sets of ids first" if digests else DIGESTS_FIRST,
     )
     findings.append(seen_in(node, silent))
-    answered = _check_want(node, case)
+    answered = _check_want(subject, node, case)
     node._begin_case()
     findings += [
         seen_in(node, finding) for finding in _check_digest_reply(node, held_ids)
@@ -919,7 +924,8 @@ def _check_large_difference(subject: Subject, case: Case) -> Finding:
         period_s = config_of(case).repair_s
         peer = _next_recipient(node, case, period_s, lambda x: isinstance(x, Digest))
         node._begin_case()
-        sent = node.hear(peer or 0, Want(tuple(sorted(map(rumor_id, ours)))))
+        want = Want(tuple(sorted(map(rumor_id, ours))))
+        sent = node.hear(peer or 0, want) or _late_answer(subject, case, ours, want)
         if peer and sorted(_texts(sent)) != ours:  # another finding counts digests
             problem = f"a Want for {len(ours)} got {len(_texts(sent))} rumors"
     finding = ask(
@@ -963,14 +969,16 @@ def _check_later_repairs(subject: Subject, case: Case) -> Finding:
     return seen_in(node, deduction(finding))
 
 
-def _check_want(node: OneNode, case: Case) -> Finding:
+def _check_want(subject: Subject, node: OneNode, case: Case) -> Finding:
     """Answer the next digest with a request for one known and one unknown rumor."""
     node._begin_case()
     period_s = config_of(case).repair_s
     peer = _next_recipient(
         node, case, period_s, lambda message: isinstance(message, Digest)
     )
-    wanted = node.hear(peer or 0, Want((rumor_id(RUMOR), rumor_id(RUMOR_3))))
+    want = Want((rumor_id(RUMOR), rumor_id(RUMOR_3)))
+    wanted = node.hear(peer or 0, want)
+    wanted = wanted or _late_answer(subject, case, [RUMOR, RUMOR_2], want)
     finding = ask(
         "a Want is answered with the requested rumors that the node holds",
         _texts(wanted) == [RUMOR] and len(wanted) == 1,
@@ -979,6 +987,34 @@ def _check_want(node: OneNode, case: Case) -> Finding:
         "for each wanted id that we hold: Tell" if peer else DIGESTS_FIRST,
     )
     return seen_in(node, finding)
+
+
+def _late_answer(
+    subject: Subject, case: Case, held: list[bytes], want: Want
+) -> list[Said]:
+    """Return what a node that polls sends for a `Want`.
+
+    Its hot rumors go out meanwhile, so it is compared with a twin that gets no `Want`.
+    """
+    period_s = config_of(case).repair_s
+
+    def sent_after(reply: Want | None) -> list[Said]:
+        node = _new_node(subject, "Repair", case)
+        for body in held:
+            node.hear(0, Tell(body))
+        peer = _next_recipient(
+            node, case, 2 * period_s, lambda message: isinstance(message, Digest)
+        )
+        if peer and reply:
+            node.hear(peer, reply)
+        return wait_longer(node, MAX_LATE_SHARE * period_s)
+
+    sent = sent_after(want)
+    for packet in sent_after(None):
+        if packet not in sent:
+            return []
+        sent.remove(packet)
+    return sent
 
 
 def _check_digest_reply(

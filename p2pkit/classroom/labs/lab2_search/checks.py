@@ -12,6 +12,7 @@ import msgspec
 import networkx as nx
 
 from p2pkit.classroom.labs._advice import advice_needs, first_advice_only
+from p2pkit.classroom.labs._deadlines import is_on_schedule
 from p2pkit.classroom.labs._repeatable import same_run
 from p2pkit.classroom.labs._runs import (
     also_visible,
@@ -510,8 +511,7 @@ def expands_ring(subject: Subject, case: Case) -> Verdict:
     ring = subject.protocol("Ring", SPEC)
     config = _config(case)
     node = OneNode(ring, config, RING_NEIGHBORS, case.seed)
-    rings = [_start_search(node), *(node.wait(config.patience_s) for _ in config.ttls)]
-    after = node.wait(10 * config.patience_s)
+    rings, after = _unanswered_rings(node, config)
     ttls = [[packet.message.ttl for packet in sent[:1]] for sent in rings if sent]
     ids = [sent[0].message.id for sent in rings if sent]
     findings = (
@@ -549,6 +549,25 @@ def expands_ring(subject: Subject, case: Case) -> Verdict:
     )
     graded = essential(first_advice_only(findings), 1, 3)
     return Verdict(graded, case.seed, node.last_events())
+
+
+def _unanswered_rings(
+    node: OneNode, config: Config
+) -> tuple[list[list[Said]], list[Said]]:
+    """Search in vain; return the queries of each ring, and those after the last.
+
+    Queries that do not keep the schedule are grouped by the ring that was due.
+    """
+    due = [_start_search(node), *(node.wait(config.patience_s) for _ in config.ttls)]
+    after = node.wait(10 * config.patience_s)
+    by_time: dict[float, list[Said]] = {}
+    for sent in (*due, after):
+        for packet in sent:
+            by_time.setdefault(packet.at_s, []).append(packet)
+    times_s = list(by_time)
+    if len(times_s) == len(config.ttls) and is_on_schedule(times_s, config.patience_s):
+        return list(by_time.values()), []
+    return due, after
 
 
 @check(

@@ -17,6 +17,7 @@ from p2pkit.classroom.labs._advice import (
     advice_needs,
     first_advice_only,
 )
+from p2pkit.classroom.labs._deadlines import next_sent
 from p2pkit.classroom.labs._repeatable import same_run
 from p2pkit.classroom.labs._runs import (
     also_highest,
@@ -247,6 +248,9 @@ FAKE_PEERS = 12
 STEP_S = 0.1
 STEPS = 20
 
+REACTION_S = 0.25
+"""How long a member that polls may take to act on a reply, as the handout states."""
+
 LATE_REPLY_S = 0.3
 """Longer than between two calls of `fix_fingers`, shorter than a lookup's timeout."""
 
@@ -297,8 +301,13 @@ class Harness:
                     reply = wire.Neighbors(
                         packet.message.tag, sender, before, tuple(after)
                     )
-                    return self.node.hear(sender.address, reply)
+                    return self.answer(sender, reply)
         return []
+
+    def answer(self, sender: Contact, reply: wire.Neighbors) -> list[Said]:
+        """Deliver the reply to an `Ask`; return the member's reaction."""
+        sent = self.node.hear(sender.address, reply)
+        return sent or next_sent(self.node, wire.Notify, REACTION_S)
 
     def table(self) -> dict[str, Any]:
         """Return the member's routing state."""
@@ -567,7 +576,7 @@ def _check_later_rounds(ring: type[Any], case: Case) -> Finding:
         is_retried = len(asks) > 1 and asks[1].at_s - asks[0].at_s < round_s - STEP_S
         if is_retried and asks[1].to == successor.address:
             reply = wire.Neighbors(asks[1].message.tag, successor, new, ())
-            node.hear(successor.address, reply)
+            harness.answer(successor, reply)
         adopted.append(harness.table()["successor"] == new.id)
         successor = new
     finding = ask(

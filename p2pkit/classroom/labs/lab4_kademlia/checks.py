@@ -12,6 +12,7 @@ from p2pkit.classroom.labs._advice import (
     advice_needs,
     first_advice_only,
 )
+from p2pkit.classroom.labs._deadlines import next_sent, wait_longer
 from p2pkit.classroom.labs._repeatable import same_run
 from p2pkit.classroom.labs._runs import (
     also_visible,
@@ -488,6 +489,9 @@ def _reply_ids(sent: list[Said]) -> list[int]:
 POPULATION = 60
 DATA = b"a card"
 
+REACTION_S = 0.25
+"""How long a node that polls may take to act on a lookup, as the handout states."""
+
 
 class FakeOverlay:
     """A node under test, in an overlay that the check simulates.
@@ -573,6 +577,12 @@ class FakeOverlay:
         return [
             event for event in self.harness.node.ctx.events if isinstance(event, Ended)
         ]
+
+    def wait_for_values(self) -> list[bytes | None]:
+        """Return the results of `get`, whose lookup has ended."""
+        if not self.ended():
+            wait_longer(self.node, REACTION_S)
+        return [event.value for event in self.ended()]
 
     def _known_by(self, peer: Contact) -> tuple[Contact, ...]:
         """Return the contacts that a simulated peer replies with.
@@ -731,6 +741,7 @@ def _outcomes(
         peer = world.by_address.get(request.to)
         if peer and (reply := _reply_of(world, peer, request.message, keys, values)):
             sent += node.hear(peer.address, reply)
+    sent += wait_longer(node, REACTION_S)
     stores = [(x.to, x.message) for x in sent if isinstance(x.message, Store)]
     outcomes = {}
     for verb, index in calls:
@@ -822,6 +833,7 @@ def _check_put(world: FakeOverlay, claim: str) -> Finding:
     """Check where a value goes; the node may count itself among the closest, or not."""
     me = world.harness.me
     stored = world.answer_all(world.begin("put", DATA))
+    stored = stored or next_sent(world.node, Store, REACTION_S)
     others = world.closest[: world.k]
     with_me = sorted([me, *others], key=lambda node: node.id ^ world.target)[: world.k]
     allowed = [others, with_me]
@@ -883,10 +895,10 @@ def _check_find_value(kademlia: type[Any], case: Case) -> list[Finding]:
 def _check_get(kademlia: type[Any], case: Case) -> list[Finding]:
     world = FakeOverlay(kademlia, case)
     world.answer_all(world.begin("get"), holder=world.closest[1].id)
-    values = [event.value for event in world.ended()]
+    values = world.wait_for_values()
     without = FakeOverlay(kademlia, case)
     without.answer_all(without.begin("get"))
-    nothing = [event.value for event in without.ended()]
+    nothing = without.wait_for_values()
     own = FakeOverlay(kademlia, case)
     sender = own.peers[0]
     own.harness.node.hear(sender.address, Store(sender, own.target, DATA))

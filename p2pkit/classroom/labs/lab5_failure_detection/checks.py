@@ -1,8 +1,10 @@
 """Checks of lab 5: a single member, whole groups, and questions."""
 
+from dataclasses import replace
 from functools import partial
 from itertools import product
 from math import ceil
+from statistics import median
 from typing import Any
 
 import msgspec
@@ -12,6 +14,7 @@ from p2pkit.classroom.labs._advice import (
     advice_needs,
     first_advice_only,
 )
+from p2pkit.classroom.labs._deadlines import next_sent
 from p2pkit.classroom.labs._repeatable import same_run
 from p2pkit.classroom.labs._runs import (
     also_visible,
@@ -22,6 +25,8 @@ from p2pkit.classroom.labs._runs import (
     verdict_on,
 )
 from p2pkit.classroom.labs.check import (
+    GENERIC_TICKET,
+    ROUNDING,
     Case,
     answer_finding,
     check,
@@ -66,17 +71,25 @@ HELPER_DRAWS = 48  # 2 independent draws of 7 never coincide with probability 6e
 STEP_S = 0.05
 STATES: tuple[wire.State, ...] = ("alive", "suspect", "dead")
 
+MAX_LATE_PERIODS = 0.25
+"""How late a step of a probe may come, as the handout states: it must end in time."""
+
+HEARTBEAT_SEED = seed_of("lab5_failure_detection", "1.1", GENERIC_TICKET)
+"""For all cases of 1.1. It draws only the phase, which must not decide a grade."""
+
 
 class Harness:
     """A test harness: one member, with seven or more simulated peers.
 
     `member` is the result of `Subject.protocol`; `case` gives settings and seed.
+    The seed draws the phase of the periods, so deadlines count from a ping's own time.
     """
 
     def __init__(self, member: type[Any], case: Case) -> None:
         self.config = configured(wire.config_of(case), case)
         self.node = OneNode(member, self.config, FAKE_PEERS, case.seed)
         self.me: Address = self.node.ctx.me.address
+        self.grace_s = MAX_LATE_PERIODS * self.config.period_s
 
     @property
     def down(self) -> list[Address]:
@@ -103,6 +116,45 @@ class Harness:
         """Answer a ping."""
         return self.node.hear(ping.to, wire.Ack(ping.message.tag))
 
+    def wait_after(self, ping: Said, delay_s: float) -> list[Said]:
+        """Advance the clock to `delay_s` after a ping; return what is sent."""
+        left_s = ping.at_s + delay_s + ROUNDING - self.node.ctx.now_s
+        return self.node.wait(max(0.0, left_s))
+
+    def wait_for_helpers(self, ping: Said) -> list[Said]:
+        """Wait until helpers are asked or overdue; return what is sent."""
+        sent = self.wait_after(ping, self.config.ack_s + 2 * STEP_S)
+        if not any(isinstance(packet.message, wire.PingReq) for packet in sent):
+            sent += next_sent(self.node, wire.PingReq, self.grace_s - 2 * STEP_S)
+        return without_updates(sent)
+
+    def wait_for_failure(self, ping: Said) -> list[Address]:
+        """Return who is dead when a probe ends; its target may follow a period later.
+
+        A member that compares times once per period may miss one by a rounding error.
+        """
+        self.wait_after(ping, self.config.period_s + 3 * STEP_S)
+        down = self.down
+        if ping.to not in down:
+            self.wait_after(ping, 2 * self.config.period_s)
+            down += [peer for peer in self.down if peer == ping.to]
+        return down
+
+    def ack_to_helper(self, target: Address, tag: int) -> list[Said]:
+        """Answer a ping that the member sent as a helper; return what it relays."""
+        sent = self.node.hear(target, wire.Ack(tag))
+        return without_updates(sent or next_sent(self.node, wire.Ack, self.grace_s))
+
+    def answer_pings(self, seconds: float) -> None:
+        """Advance the clock by one step, and answer the pings in it."""
+        for packet in self.node.wait(seconds):
+            if isinstance(packet.message, wire.Ping):
+                self.ack(packet)
+
+
+def _updates_in(sent: list[Said]) -> list[wire.News]:
+    return [news for packet in sent for news in getattr(packet.message, "news", ())]
+
 
 def without_updates(sent: list[Said]) -> list[Said]:
     """Return the messages without their piggybacked membership updates."""
@@ -120,6 +172,7 @@ def without_updates(sent: list[Said]) -> list[Said]:
 )  # fmt: skip
 @also_visible("with a silence_s of 5.5 s", silence_s=5.5)
 def sends_heartbeats(subject: Subject, case: Case) -> Verdict:
+    case = replace(case, seed=HEARTBEAT_SEED)
     harness = Harness(subject.protocol("Heartbeat", wire.SPEC), case)
     node = harness.node
     config = harness.config
@@ -212,21 +265,25 @@ def _check_unanswered(harness: Harness, ping: Said) -> list[Finding]:
     """Check what the member does after a ping goes unanswered."""
     node = harness.node
     config = harness.config
-    before = without_updates(node.wait(config.ack_s - 2 * STEP_S))
-    asked = without_updates(node.wait(3 * STEP_S))
-    helpers = {packet.to for packet in asked}
     wanted = min(config.helpers, FAKE_PEERS - 1)
+    harness.wait_after(ping, STEP_S)  # `probe` has skipped a part of this step
+    before = without_updates(harness.wait_after(ping, config.ack_s - 2 * STEP_S))
+    asked = without_updates(harness.wait_after(ping, config.ack_s + STEP_S))
+    for step in range(2, round(harness.grace_s / STEP_S) + 1):
+        if len(asked) < wanted:
+            delay_s = config.ack_s + step * STEP_S
+            asked += without_updates(harness.wait_after(ping, delay_s))
+    rest = without_updates(harness.wait_after(ping, config.period_s - 5 * STEP_S))
+    helpers = {packet.to for packet in asked}
     request = wire.PingReq(ping.message.tag, ping.to)
     logged = (record.value for record in node.ctx.log)
-    # A PingReq counts here however early it was sent.
+    # A PingReq counts here even if it is early or late.
     is_indirect = any(isinstance(message, wire.PingReq) for message in logged)
     is_exact = len(asked) == len(helpers - {ping.to}) == wanted and all(
         packet.message == request for packet in asked
     )
-    none_yet = list(harness.down)
-    rest = without_updates(node.wait(config.period_s - config.ack_s - 6 * STEP_S))
-    still_none = list(harness.down)
-    node.wait(8 * STEP_S)
+    still_none = harness.down
+    down = harness.wait_for_failure(ping)
     return [
         ask(
             "nothing happens until ack_s has passed",
@@ -239,7 +296,7 @@ def _check_unanswered(harness: Harness, ping: Said) -> list[Finding]:
             f"then {wanted} helpers are asked, different ones, and not the target",
             (is_indirect + is_exact) / 2,
             f"PingReq(tag, target) to {wanted}",
-            "helpers were asked earlier"
+            f"helpers were asked {'too late' if rest else 'earlier'}"
             if is_indirect and not asked
             else listed(asked, node),
             "are `self.config.helpers` picked at once, without the target, and sent "
@@ -250,7 +307,7 @@ def _check_unanswered(harness: Harness, ping: Said) -> list[Finding]:
         ),
         ask(
             "no node is declared dead before the helpers had their time",
-            bool(asked) and not none_yet and not still_none and not rest,
+            bool(asked) and not still_none and not rest,
             "no node until the period is over",
             f"{len(still_none)} declared" if asked else "none was asked after ack_s",
             "decide at the end of the period, not earlier" if still_none else "",
@@ -258,9 +315,9 @@ def _check_unanswered(harness: Harness, ping: Said) -> list[Finding]:
         ),
         ask(
             "at the end of the period the target is declared dead",
-            harness.down == [ping.to],
+            down == [ping.to],
             node.name_of(ping.to),
-            ", ".join(map(node.name_of, harness.down)) or "no node",
+            ", ".join(map(node.name_of, down)) or "no node",
             "probe one member, and fail it one period after the ping",
             2.0,
         ),
@@ -275,7 +332,7 @@ def _check_helper_draws(prober: type[Any], case: Case, first: Finding) -> Findin
         node._begin_case()
         if (ping := harness.probe()) is None:
             break
-        sent = without_updates(node.wait(harness.config.ack_s + 2 * STEP_S))
+        sent = harness.wait_for_helpers(ping)
         asked = [
             x for x in sent if x.message == wire.PingReq(ping.message.tag, ping.to)
         ]
@@ -295,7 +352,6 @@ def _check_helper_draws(prober: type[Any], case: Case, first: Finding) -> Findin
 def _check_later_probes(prober: type[Any], case: Case) -> Finding:
     """Answer some probes of one member, and not others."""
     harness = Harness(prober, case)
-    config = harness.config
     answers = [False, True, False, True, False]
     helped = []
     silent = []
@@ -306,10 +362,9 @@ def _check_later_probes(prober: type[Any], case: Case) -> Finding:
             harness.ack(ping)
         else:
             silent.append(ping.to)
-        sent = harness.node.wait(config.ack_s + 2 * STEP_S)
+        sent = harness.wait_for_helpers(ping)
         helped.append(any(isinstance(x.message, wire.PingReq) for x in sent))
-    harness.node.wait(config.period_s - config.ack_s + 2 * STEP_S)
-    down = harness.down
+    down = harness.wait_for_failure(ping) if ping else harness.down
     is_first_right = helped[:1] == [True] and silent[0] in down
     is_right = helped == [not x for x in answers] and set(down) == set(silent)
     finding = ask(
@@ -326,9 +381,10 @@ def _check_later_probes(prober: type[Any], case: Case) -> Finding:
 def _heeds_ack(prober: type[Any], case: Case) -> bool:
     """Return whether an ack ends a member's first probe."""
     harness = Harness(prober, case)
-    if ping := harness.probe():
-        harness.ack(ping)
-    sent = harness.node.wait(harness.config.period_s + 2 * STEP_S)
+    if (ping := harness.probe()) is None:
+        return False
+    harness.ack(ping)
+    sent = harness.wait_after(ping, harness.config.period_s + 3 * STEP_S)
     return not harness.down and not any(
         isinstance(x.message, wire.PingReq) for x in sent
     )
@@ -342,16 +398,16 @@ def _check_answered(prober: type[Any], case: Case) -> list[Finding]:
     sent: list[Said] = []
     if ping is not None:
         sent = without_updates(direct.ack(ping))
-        sent += without_updates(direct.node.wait(direct.config.ack_s + 2 * STEP_S))
-        direct.node.wait(direct.config.period_s - direct.config.ack_s - 3 * STEP_S)
+        sent += direct.wait_for_helpers(ping)
+        direct.wait_after(ping, direct.config.period_s - STEP_S)
     asked = relayed.probe()
     is_relayed = False
     if asked is not None:
-        helper = without_updates(relayed.node.wait(relayed.config.ack_s + 2 * STEP_S))
+        helper = relayed.wait_for_helpers(asked)
         is_relayed = len(helper) == relayed.config.helpers and not relayed.down
         if helper:
             relayed.node.hear(helper[0].to, wire.Ack(asked.message.tag))
-        relayed.node.wait(relayed.config.period_s - relayed.config.ack_s - STEP_S)
+        relayed.wait_after(asked, relayed.config.period_s + STEP_S)
     targets = set[object]()
     crowd = Harness(prober, case)
     for _ in range(MAX_PROBES):
@@ -413,7 +469,7 @@ def relays_probes(subject: Subject, case: Case) -> Verdict:
         packet for packet in first + second if isinstance(packet.message, wire.Ping)
     ]
     tags = [ping.message.tag for ping in pings]
-    replies = [without_updates(node.hear(target, wire.Ack(tag))) for tag in tags]
+    replies = [harness.ack_to_helper(target, tag) for tag in tags]
     again = [without_updates(node.hear(target, wire.Ack(tag))) for tag in tags]
     findings = (
         ask(
@@ -459,7 +515,8 @@ def relays_probes(subject: Subject, case: Case) -> Verdict:
 
 def _check_later_relays(subject: Subject, case: Case) -> Finding:
     """Ask one helper several times; of two targets at once, only the first answers."""
-    node = Harness(subject.protocol("Prober", wire.SPEC), case).node
+    harness = Harness(subject.protocol("Prober", wire.SPEC), case)
+    node = harness.node
     first, second = node.neighbors[5:7]
     relayed = []
     for requests in {7: first}, {8: second, 9: first}, {10: first}:
@@ -470,7 +527,7 @@ def _check_later_relays(subject: Subject, case: Case) -> Finding:
         ]
         live = next(iter(requests.values()))
         for ping in [x for x in sent if x.to == live]:
-            sent += node.hear(live, wire.Ack(ping.message.tag))
+            sent += harness.ack_to_helper(live, ping.message.tag)
         relayed.append([x.message.tag for x in sent if isinstance(x.message, wire.Ack)])
     right = [[7], [8], [10]]
     finding = ask(
@@ -555,21 +612,33 @@ def _supersedes(new: wire.News, old: wire.News) -> bool:
 def suspects_first(subject: Subject, case: Case) -> Verdict:
     swim = subject.protocol("Swim", wire.SPEC)
     harness = Harness(swim, case)
-    node = harness.node
+    findings = [
+        *_check_failed_probe(harness),
+        *_check_refutation(swim, case),
+        *_check_updates(swim, case),
+        *_check_verdict(swim, case),
+        _check_own_death(swim, case),
+        _check_forwarded_updates(swim, case),
+        _check_later_suspicions(swim, case),
+    ]
+    return Verdict(essential(findings, 0), case.seed, harness.node.last_events())
+
+
+def _check_failed_probe(harness: Harness) -> list[Finding]:
+    """Check that the target of an unanswered probe is suspected, and later dead."""
     config = harness.config
     ping = harness.probe()
-    updates: list[wire.News] = []
-    for _ in range(round(1.5 * config.period_s / STEP_S)):
-        updates += [
-            news
-            for packet in node.wait(STEP_S)
-            for news in getattr(packet.message, "news", ())
-        ]
+    start = ping or Said(harness.node.ctx.now_s, harness.me, None)
+    updates = _updates_in(harness.wait_after(start, 1.5 * config.period_s))
     suspicion = wire.News(ping.to, "suspect", 0) if ping else None
-    early = list(harness.down)
-    node.wait(config.suspicion_s)
+    early = harness.down
+    # The failure, its update and the death may each wait for the next period.
+    updates += _updates_in(harness.wait_after(start, 3 * config.period_s))
+    harness.wait_after(start, config.suspicion_s + 1.5 * config.period_s)
+    if start.to not in harness.down:
+        harness.wait_after(start, config.suspicion_s + 4 * config.period_s)
     is_delayed = not early and bool(harness.down)
-    findings = [
+    return [
         Finding(
             "an unresponsive member is suspected first, and the suspicion is spread",
             1.0 if suspicion in updates and not early else is_delayed / 2,
@@ -587,14 +656,7 @@ def suspects_first(subject: Subject, case: Case) -> Verdict:
             "still know its own suspect when it fires?",
             2.0,
         ),
-        *_check_refutation(swim, case),
-        *_check_updates(swim, case),
-        *_check_verdict(swim, case),
-        _check_own_death(swim, case),
-        _check_forwarded_updates(swim, case),
-        _check_later_suspicions(swim, case),
     ]
-    return Verdict(essential(findings, 0), case.seed, node.last_events())
 
 
 def _check_verdict(swim: type[Any], case: Case) -> list[Finding]:
@@ -633,8 +695,7 @@ def _check_verdict(swim: type[Any], case: Case) -> list[Finding]:
 def _passed_on(harness: Harness, news: wire.News) -> list[wire.News]:
     """Ping a member with an update; return what its ack says about that member."""
     sent = harness.node.hear(0, wire.Ping(3, (news,)))
-    updates = [x for packet in sent for x in getattr(packet.message, "news", ())]
-    return [update for update in updates if update.about == news.about]
+    return [update for update in _updates_in(sent) if update.about == news.about]
 
 
 def _check_own_death(swim: type[Any], case: Case) -> Finding:
@@ -689,7 +750,8 @@ def _check_later_suspicions(swim: type[Any], case: Case) -> Finding:
             continue
         node._begin_case()
         updates: list[wire.News] = []
-        for _ in range(round(2.5 * harness.config.period_s / STEP_S)):
+        periods = 2.5 + incarnation  # the second suspicion may take a period longer
+        for _ in range(round(periods * harness.config.period_s / STEP_S)):
             for sent in node.wait(STEP_S):
                 updates += getattr(sent.message, "news", ())
                 if isinstance(sent.message, wire.Ping):
@@ -758,9 +820,11 @@ def _check_updates(swim: type[Any], case: Case) -> list[Finding]:
     for step in range(steps := round((config.suspicion_s + 0.5) / STEP_S)):
         if step == steps // 2:  # the first suspicion's timer must not end this one
             node.hear(sender, wire.Ack(999, (wire.News(twice, "suspect", 1),)))
-        for packet in without_updates(node.wait(STEP_S)):
-            if isinstance(packet.message, wire.Ping):
-                node.hear(packet.to, wire.Ack(packet.message.tag))
+        harness.answer_pings(STEP_S)
+    # A member may notice both the suspicion and its end only at its next period.
+    end_s = config.suspicion_s + 2 * config.period_s - ROUNDING
+    while lost not in harness.down and node.ctx.now_s < end_s:
+        harness.answer_pings(min(STEP_S, end_s - node.ctx.now_s))
     node.hear(sender, wire.Ack(999, (wire.News(reported, "dead", 0),)))
     return [
         seen_in(
@@ -833,7 +897,7 @@ def detection_time(subject: Subject, case: Case) -> Verdict:
     prober = subject.protocol("Prober", wire.SPEC)
     waits: list[float] = []
     unseen = 0
-    slow = 0
+    delays_s: list[float] = []  # from a ping to the declaration
     runs = play_each(prober, case, _crash_scenario)
     for run in runs:
         for fate in run.scenario.fates:
@@ -848,7 +912,11 @@ def detection_time(subject: Subject, case: Case) -> Verdict:
                 unseen += 1
                 continue
             waits.append(ceil(ping_s - at_s))
-            slow += not 0.95 <= down_s - ping_s <= 1.1
+            delays_s.append(down_s - ping_s)
+    latest_s = 1 + MAX_LATE_PERIODS + ROUNDING
+    if delays_s and median(delays_s) <= latest_s:
+        latest_s = 2 + ROUNDING  # for some probes, see `Harness.wait_for_failure`
+    slow = sum(not 0.95 <= delay_s <= latest_s for delay_s in delays_s)
     mean, half = mean_interval(waits) if len(waits) > 1 else (0.0, 1.0)
     theory = first_detection(case["nodes"] - CRASHES / 2)
     margin = SLACK + half

@@ -12,10 +12,12 @@ from p2pkit.classroom.labs._advice import (
     advice_needs,
     first_advice_only,
 )
+from p2pkit.classroom.labs._deadlines import MAX_LATE_SHARE
 from p2pkit.classroom.labs._repeatable import same_run
 from p2pkit.classroom.labs._runs import also_visible, on_sockets, verdict_on
 from p2pkit.classroom.labs.check import (
     HALF_PERCENT,
+    ROUNDING,
     Case,
     Check,
     check,
@@ -346,7 +348,7 @@ def _check_no_idle_host(subject: Subject, case: Case, with_deadlines: bool) -> F
             node.hear(voter, Result(unit, value))
             votes[unit][value] += 1
         if with_deadlines and request % _REQUESTS_PER_ROUND == 0:
-            node.wait(1.1 * DEADLINE_S)
+            node.wait((1 + MAX_LATE_SHARE) * DEADLINE_S + ROUNDING)
             awaited.clear()
     when = "also after many deadlines" if with_deadlines else "whichever unit it is"
     finding = ask(
@@ -382,8 +384,7 @@ def _check_own_deadlines(subject: Subject, case: Case) -> Finding:
     _request_work(node, [0])
     node.wait(0.5 * deadline_s)
     _request_work(node, range(1, quorum))
-    node.wait(0.6 * deadline_s)
-    due = _request_work(node, range(quorum, NEIGHBORS))
+    due = _request_overdue(node, range(quorum, NEIGHBORS), deadline_s)
     finding = ask(
         "each task of a unit has its own deadline",
         len(due) == 1,
@@ -392,6 +393,15 @@ def _check_own_deadlines(subject: Subject, case: Case) -> Finding:
         "does each task have a timer that ends the wait for its host alone?",
     )
     return seen_in(node, deduction(finding))
+
+
+def _request_overdue(node: OneNode, hosts: Sequence[int], due_s: float) -> list[Any]:
+    """Request work soon after `due_s`, and again later if the server sends none."""
+    for late_share in 0.1, MAX_LATE_SHARE:
+        node.wait((1 + late_share) * due_s + ROUNDING - node.ctx.now_s)
+        if tasks := _request_work(node, hosts):
+            return tasks
+    return []
 
 
 def _request_work(node: OneNode, hosts: Sequence[int]) -> list[Any]:
@@ -459,8 +469,7 @@ def reissues_tasks(subject: Subject, case: Case) -> Verdict:
     _send_results(node, 0, range(1, quorum), 70)
     node.wait(0.9 * deadline_s)
     early = _request_work(node, [7])
-    node.wait(0.2 * deadline_s)
-    due = _request_work(node, [8, 9])
+    due = _request_overdue(node, [8, 9], deadline_s)
     late = _send_results(node, 0, [0], 70)
     findings = (
         ask(
