@@ -52,7 +52,8 @@ def stated_matrix(rows: Sequence[Row], header: bool | None) -> Edges:
 def recognized_matrix(rows: Sequence[Row], header: bool | None) -> Edges | None:
     """Read a table that is certainly a matrix; return None if it resembles none."""
     damaged = []
-    for layout in _layouts(rows, header):
+    layouts = list(_layouts(rows, header))
+    for layout in layouts:
         if layout.is_labeled_twice:
             matrix = _parse_matrix(layout.rows, layout.first_column)
         else:
@@ -67,6 +68,10 @@ def recognized_matrix(rows: Sequence[Row], header: bool | None) -> Edges | None:
     _reject_unequal_labels(rows)
     _reject_possible_matrix(rows)
     _reject_damaged_matrix(rows)
+    for layout in layouts:
+        if _has_matrix_diagonal(layout) and not _may_be_list(rows):
+            _reject_invalid_square(layout)
+            raise FormatError(f"this may be a matrix or a list; {FORMAT_HINT}")
     return None
 
 
@@ -212,6 +217,19 @@ def _is_full(rows: Sequence[Row], width: int) -> bool:
 
 def _has_zero_diagonal(matrix: _Matrix) -> bool:
     return all(matrix[node][node] == 0 for node in range(len(matrix)))
+
+
+def _has_matrix_diagonal(layout: _Layout) -> bool:
+    """Return whether a square of four or more rows links no node to itself.
+
+    Its diagonal then has zeros, or one mark for "no link" throughout, such as -1.
+    """
+    _, rows, first_column, _ = layout
+    if len(rows) < 4 or not _is_full(rows, first_column + len(rows)):
+        return False
+    diagonal = {row.cell(column) for column, row in enumerate(rows, first_column)}
+    entries = set(map(_parse_entry, diagonal))
+    return entries == {0} or (entries == {None} and len(diagonal) == 1)
 
 
 def _reject_possible_matrix(rows: Sequence[Row]) -> None:

@@ -11,7 +11,7 @@ import csv
 import re
 import unicodedata
 from collections.abc import Iterable, Iterator, Sequence
-from itertools import chain, islice
+from itertools import chain
 from typing import Any, NamedTuple
 
 from p2pkit.core.errors import P2PError
@@ -140,7 +140,7 @@ def parse_table(text: str, separator: str | None = None) -> TextTable:
     if separator is None:
         separator = _separator(lines)
     if not separator:
-        lines = _with_quoted_diagonal(lines)
+        lines = _with_quoted_dashes(lines)
     rows, comments = _rows_and_comments(lines, separator)
     if not rows:
         return TextTable([], separator=separator)
@@ -265,19 +265,27 @@ def _separator(lines: Sequence[str]) -> str:
     return "," if data and all(line.endswith(",") for line in data[1:] or " ") else ""
 
 
-def _with_quoted_diagonal(lines: list[str]) -> list[str]:
-    """Quote dashes if they form a matrix's diagonal; otherwise they are arrows."""
+def _diagonal(lines: list[str]) -> list[str]:
+    """Return the words on the diagonal that rises from a table's last word."""
+    diagonal: list[str] = []
+    for line in reversed(lines):
+        if COMMENT.match(line) or MARKUP_LINE.fullmatch(line):
+            continue
+        words = line.split()
+        if len(words) <= len(diagonal):
+            break
+        diagonal.append(words[-1 - len(diagonal)])
+    return diagonal
+
+
+def _with_quoted_dashes(lines: list[str]) -> list[str]:
+    """Quote dashes if the diagonal is that of a matrix; otherwise they are arrows."""
     dash = re.compile(r"(?<!\S)-{1,3}(?!\S)")
-    data = (
-        line
-        for line in reversed(lines)
-        if not (COMMENT.match(line) or MARKUP_LINE.fullmatch(line))
-    )
-    corner = [line.split()[::-1] for line in islice(data, 3)]
-    diagonal = [
-        words[index] for index, words in enumerate(corner) if index < len(words)
-    ]
-    if len(diagonal) < 3 or not all(map(dash.fullmatch, diagonal)):
+    diagonal = _diagonal(lines)
+    has_dashes = len(diagonal) >= 3 and all(map(dash.fullmatch, diagonal[:3]))
+    zeros = sum(parse_number(word) == 0 for word in diagonal)
+    has_zeros = zeros >= max(4, len(diagonal) - 1)  # its last word may be a label
+    if not (has_dashes or (has_zeros and not any(map(dash.fullmatch, diagonal)))):
         return lines
     return [
         line if MARKUP_LINE.fullmatch(line) else dash.sub("'-'", line) for line in lines

@@ -311,3 +311,25 @@ def test_gexf_nodes_are_named_by_their_name_attribute(tmp_path):
     nx.write_gexf(graph, tmp_path / "overlay.gexf")
 
     assert list(read_topology(tmp_path / "overlay.gexf").edges) == [("ann", "bob")]
+
+
+@pytest.mark.parametrize(
+    ("diagonal", "mark"), [("0", "-1"), ("0", "x"), ("-1", "-1"), ("-", "-1")]
+)
+def test_a_cost_matrix_with_a_mark_for_no_link_is_no_edge_list(
+    tmp_path, diagonal, mark
+):
+    costs = [diagonal, "7", mark, mark, mark, "8"]
+    rows = [costs[-shift:] + costs[:-shift] for shift in range(6)]
+    path = tmp_path / "costs.txt"
+    path.write_text("\n".join(map(" ".join, rows)))
+
+    with pytest.raises(P2PError, match=r"line 1.* column .* 0 where there is no edge"):
+        read_topology(path)
+
+
+def test_dashes_in_a_matrix_with_a_zero_diagonal_are_no_arrows(tmp_path):
+    path = tmp_path / "costs.txt"
+    path.write_text("0 12 - 8\n12 0 8 -\n- 8 0 8\n8 - 8 0\n")
+
+    assert nx.is_isomorphic(read_topology(path), nx.cycle_graph(4))
