@@ -27,6 +27,7 @@ from p2pkit.core import (
     brief,
 )
 from p2pkit.core._attributes import note_initial_attributes
+from p2pkit.core._iterators import collect
 from p2pkit.core.context import done
 from p2pkit.core.driver import CLUSTER_FOLDER, LazyRng
 from p2pkit.core.errors import close_on_error
@@ -173,7 +174,7 @@ class Process:
             if inspect.isawaitable(result) and not isinstance(result, Operation):
                 result = await result
             if hasattr(result, "__next__"):
-                result = tuple(result)
+                result = collect(result, operation.verb)
             end = partial(operation.finish, result)
         except P2PError as error:
             end = partial(operation.fail, error)

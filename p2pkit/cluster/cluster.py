@@ -375,9 +375,15 @@ class Cluster:
             message says what is missing, such as a node without a live neighbor.
         """
         run = self.run
-        with closing(progress(self._options.progress, "converging", len(self))) as bar:
-            limit_s = self._timeout_s(timeout_s)
-            settle(run, limit_s, bar, nemesis.has_pending_steps)
+        try:
+            with closing(
+                progress(self._options.progress, "converging", len(self))
+            ) as bar:
+                limit_s = self._timeout_s(timeout_s)
+                settle(run, limit_s, bar, nemesis.has_pending_steps)
+        except BaseException:
+            run.show_output()
+            raise
         self._check_topology()
         self._is_topology_checked = True  # later changes may be the caller's own
         run.report()
@@ -503,9 +509,13 @@ class Cluster:
             protocol's class has a bug.
         """
         run = self.run
-        future = run.call_for_user(index, verb, args, kwargs or {})
-        what = f"{run.record_of(index).name}.{verb}"
-        result = run.hosts.result(future, what, self._timeout_s(timeout_s))
+        try:
+            future = run.call_for_user(index, verb, args, kwargs or {})
+            what = f"{run.record_of(index).name}.{verb}"
+            result = run.hosts.result(future, what, self._timeout_s(timeout_s))
+        except BaseException:
+            run.show_output()
+            raise
         run.report()
         return result
 
@@ -550,10 +560,13 @@ class Cluster:
         run = self.run
         start = partial(run.call_for_user, is_batch=True)
         batch = MeasuredBatch if run.watching.operations.is_measuring else CallBatch
-        with run.explainer:
-            done = batch(start, calls).run(run.carrier, in_flight, limit_s)
-            if not return_errors:
-                return [future.result() for future in done]
+        try:
+            with run.explainer:
+                done = batch(start, calls).run(run.carrier, in_flight, limit_s)
+                if not return_errors:
+                    return [future.result() for future in done]
+        finally:
+            run.show_output()
         return [run.explainer.outcome_of(future) for future in done]
 
     def now(self) -> float:
@@ -562,12 +575,17 @@ class Cluster:
 
     def advance(self, seconds: float) -> None:
         """Let time pass: wait on real sockets; virtual time passes at once."""
-        if seconds := duration("seconds", seconds):
-            self.run.carrier.advance(seconds)
-            if self.run.is_virtual:  # computing is no pause between two calls
-                self.run.watching.operations.loops.note_busy()
-        else:
-            self._advance_zero()
+        run = self.run
+        try:
+            if seconds := duration("seconds", seconds):
+                run.carrier.advance(seconds)
+                if run.is_virtual:  # computing is no pause between two calls
+                    run.watching.operations.loops.note_busy()
+            else:
+                self._advance_zero()
+        except BaseException:
+            run.show_output()
+            raise
         self.run.report()
 
     @record_calls
@@ -641,7 +659,12 @@ class Cluster:
         if (messages := require_int("messages", messages)) < 1:
             reason = f"a step is 1 message or more, not {messages}"
             raise ClusterError(reason)
-        self.run.carrier.deliver(messages, self._timeout_s(None))
+        run = self.run
+        try:
+            run.carrier.deliver(messages, self._timeout_s(None))
+        except BaseException:
+            run.show_output()
+            raise
         self.run.report()
 
     def wait_until(
@@ -656,7 +679,12 @@ class Cluster:
         """
         require_condition(condition)
         timeout_s = self._timeout_s(timeout_s)
-        self.run.wait_until(lambda: is_met(condition(self)), timeout_s)
+        run = self.run
+        try:
+            run.wait_until(lambda: is_met(condition(self)), timeout_s)
+        except BaseException:
+            run.show_output()
+            raise
         self.run.report()
         return self
 
@@ -1213,9 +1241,12 @@ class Cluster:
         if attackers.has_headers(packet):
             attackers.require_private(self.network)
             target = attackers.optional_address(self.run, node)
-            return bench.ask_crafted(packet, target, timeout_s)
+            response = bench.ask_crafted(packet, target, timeout_s)
+            self.run.show_output()
+            return response
         target = attackers.address_of(self.run, node)
         response = bench.ask(packet, target, timeout_s, stream)
+        self.run.show_output()
         if response is None and self.run.has_attackers:
             reason = (
                 "no response: after add_attackers, nodes answer only each other; "
@@ -1284,7 +1315,11 @@ class Cluster:
         **options
             As for `sniffer`.
         """
-        return self._workbench().sniff(timeout_s, count=count, **options)
+        run = self.run
+        try:
+            return self._workbench().sniff(timeout_s, count=count, **options)
+        finally:
+            run.show_output()
 
     # Attackers, sockets and external programs.
 
@@ -1482,8 +1517,12 @@ class Cluster:
         if is_external(self.protocol_class):
             for node in nodes:  # a server keeps its files even if it exits by itself
                 node.disk = b""
-        with closing(progress(options.progress, "joining", len(nodes))) as bar:
-            failed = join(self.run, nodes, options.outside, options.timeout_s, bar)
+        run = self.run
+        try:
+            with closing(progress(options.progress, "joining", len(nodes))) as bar:
+                failed = join(run, nodes, options.outside, options.timeout_s, bar)
+        finally:
+            run.show_output(with_crashes=False)
         if getattr(self.protocol_class, "_has_short_ids", False):
             _require_distinct_ids(self.alive)
         warn_of_failed_joins(failed)
@@ -1501,10 +1540,13 @@ class Cluster:
     ) -> list[NodeRecord]:
         run = self.run
         records = self._select(which)
-        for record in records:
-            with run.carrier.lock:
-                if record.state != unless:
-                    do(run, record)
+        try:
+            for record in records:
+                with run.carrier.lock:
+                    if record.state != unless:
+                        do(run, record)
+        finally:
+            run.show_output(with_crashes=False)
         run.watching.operations.loops.note_fault()
         return records
 

@@ -4,7 +4,7 @@ from collections.abc import Callable
 from types import FunctionType, MethodType
 from typing import Any, Protocol
 
-from p2pkit.cluster.control.calls import require_method
+from p2pkit.cluster.control.calls import USE_INSPECT, require_method
 from p2pkit.cluster.control.members import NodeRecord
 from p2pkit.cluster.control.run import ClusterRun
 from p2pkit.core import Address, Counters, Id, format_address
@@ -115,7 +115,7 @@ class Node:
         if verb.startswith("_"):
             raise AttributeError(verb)
         protocol_class = self._protocol_class
-        require_method(protocol_class, verb)
+        require_method(protocol_class, verb, USE_INSPECT)
 
         def call(*args: Any, timeout_s: float | None = None, **kwargs: Any) -> Any:
             __tracebackhide__ = True

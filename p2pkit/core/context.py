@@ -141,7 +141,8 @@ class Protocol(AsyncMethods):
     config : Settings
         The protocol's settings, an instance of `Config`.
     contacts : sequence of Address
-        The addresses that this node was given when it joined.
+        The addresses that this node was given when it joined. `bootstrap` fills it in,
+        so it is still empty in `__init__`.
     codec : Codec
         The wire format of its messages, such as ``MsgpackCodec(Hello)``.
     carrier : {"datagram", "stream", "both"}

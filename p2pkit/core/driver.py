@@ -338,6 +338,11 @@ class Node:
             record = Record(self._driver.now(), self.name, detached(event))
             self._driver.on_record(record)
 
+    def _report_lost_answer(self, tid: bytes, drop: Dropped) -> None:
+        """Tell a cluster which request a drop concerns; `emit` leaves out repeats."""
+        if report := getattr(self._driver, "_on_lost_answer", None):
+            report(tid, Record(self._driver.now(), self.name, drop))
+
     def count_drop(self, reason: str) -> None:
         """Count a drop; one at a limit of the driver also emits `Dropped`."""
         self._counters.drop(reason)

@@ -56,7 +56,8 @@ def _advice_for(error: BaseException) -> str:
         if error.name in BASE_ATTRIBUTES and hasattr(culprit, "receive"):
             return "begin its __init__ with super().__init__(ctx, config)"
     if _CALL_CLASS.fullmatch(type(culprit).__name__) and hasattr(culprit, "advice"):
-        return str(culprit.advice())
+        attribute = error.name if isinstance(error, AttributeError) else ""
+        return str(culprit.advice(attribute))
     if isinstance(error, TypeError) and _CALL_CLASS.search(str(error)):
         return USE_AWAIT
     return ""

@@ -9,6 +9,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from enum import Enum
 from functools import reduce
+from inspect import get_annotations
 from operator import or_
 from typing import Any, Protocol, Self, get_type_hints
 
@@ -81,6 +82,31 @@ def _has_contact(info: Any, seen: set[int]) -> bool:
     if isinstance(info, tuple):
         return any(_has_contact(part, seen) for part in info)
     return info is Contact
+
+
+def _holds_contact(value: Any) -> bool:
+    if isinstance(value, Contact):
+        return True
+    if isinstance(value, msgspec.Struct):
+        value = msgspec.structs.astuple(value)
+    elif isinstance(value, dict):
+        value = list(value.items())
+    is_collection = isinstance(value, tuple | list | set | frozenset)
+    return is_collection and any(map(_holds_contact, value))
+
+
+def _misplaced_contact(message: Message) -> str:
+    """Return advice for a `Contact` in a field of another type; empty if none is."""
+    for field in msgspec.structs.fields(message):
+        if not _holds_contact(getattr(message, field.name)):
+            continue
+        if not _has_contact(msgspec.inspect.type_info(field.type), set()):
+            return (
+                f"{type(message).__name__}.{field.name} holds a Contact, which is an "
+                "id and an address: send only the address, as in ctx.me.address, or "
+                "give the field the type Contact"
+            )
+    return ""
 
 
 def _with_contacts(value: Any) -> Any:
@@ -215,7 +241,7 @@ class MsgpackCodec:
         try:
             self._decode(data)
         except (msgspec.MsgspecError, RecursionError, RemoteProtocolError) as error:
-            self._warn_invalid(type(message), str(error))
+            self._warn_invalid(message, str(error))
         return data
 
     def _encode_with_ids(self, message: Message) -> bytes:
@@ -230,7 +256,7 @@ class MsgpackCodec:
             f"a {type(message).__name__} holds an int of more than 64 bits: give its "
             "field the type Id, from p2pkit.core"
         )
-        raise OverflowError(reason)
+        raise OverflowError(_misplaced_contact(message) or reason)
 
     def _unknown_type_error(self, message: object) -> str:
         if isinstance(message, type):
@@ -253,7 +279,8 @@ class MsgpackCodec:
             f"codec, which is MsgpackCodec({', '.join(names)})"
         )
 
-    def _warn_invalid(self, kind: type, error: str) -> None:
+    def _warn_invalid(self, message: Message, error: str) -> None:
+        kind = type(message)
         problem, _, path = error.partition(" - at ")
         if kind.__module__.startswith("p2pkit.") and ", got `" not in problem:
             return  # attacks exceed the bounds of built-in messages on purpose
@@ -264,6 +291,8 @@ class MsgpackCodec:
                 f"{field} has an invalid value ({problem}), so receivers drop the "
                 "message; send a value of the declared type or change the annotation"
             )
+            if "got `object`" in problem and (advice := _misplaced_contact(message)):
+                reason += f". {advice}"
             warnings.warn(reason, stacklevel=4)
 
     def decode(self, data: bytes) -> Message:
@@ -376,11 +405,7 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True):
             If a change names no setting, or its value has the wrong type.
         """
         if unknown := set(changes) - set(cls.__struct_fields__):
-            reason = (
-                f"{cls.__name__} has no setting {sorted(unknown)[0]!r}; "
-                f"it has {', '.join(cls.__struct_fields__) or 'none'}"
-            )
-            raise LocalProtocolError(reason)
+            raise LocalProtocolError(_unknown_setting_error(cls, min(unknown)))
         fields = msgspec.structs.asdict(config or cls()) | changes
         for name, value in fields.items():
             # msgspec converts the value of a plain Enum member, but not the member.
@@ -407,6 +432,20 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True):
     def scaled(self, nodes: int) -> Self:
         """Return these settings; kept for older classes, which may override it."""
         return self
+
+
+def _unknown_setting_error(kind: type[Settings], name: str) -> str:
+    settings = ", ".join(kind.__struct_fields__) or "none"
+    reason = f"{kind.__name__} has no setting {name!r}; it has {settings}"
+    if not hasattr(kind, name):
+        return reason
+    default = getattr(kind, name)
+    is_annotated = any(name in get_annotations(base) for base in kind.__mro__)
+    if is_annotated or callable(default) or isinstance(default, property):
+        return reason
+    annotation = "object" if default is None else type(default).__name__
+    line = f"{name}: {annotation} = {brief(default)}"
+    return f"{reason}. A setting needs a type annotation: write {line}"
 
 
 _BOUNDS = {">=": "at least", "<=": "at most", ">": "above", "<": "below"}

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any
 from msgspec.structs import astuple, replace
 
 from p2pkit.core.addresses import Address, Contact, format_address
+from p2pkit.core.causes import node_of
 from p2pkit.core.driver import LazyRng
 from p2pkit.core.errors import (
     LocalProtocolError,
@@ -127,17 +128,21 @@ class Rpc:
         except LocalProtocolError as error:
             if type(reply) not in getattr(self._protocol.codec, "types", ()):
                 raise  # a bug in the class, unlike a reply that is too long
-            what = LOST_ANSWER + type(request).__name__
-            remedy = "return a reply that can be sent"
-            self._protocol._async_tasks.note_failure(what, error, remedy)
+            self._report_lost(request, error, "return a reply that can be sent")
 
     def _abandon(self, request: Any, error: P2PError) -> None:
         """Leave a request unanswered; report why, unless it is an ordinary failure."""
         if isinstance(error, RemoteProtocolError):
             raise error  # the driver counts it
         if not isinstance(error, RequestTimeout | PeerUnreachable | Canceled):
-            what = LOST_ANSWER + type(request).__name__
-            self._protocol._async_tasks.note_failure(what, error)
+            self._report_lost(request, error, "catch that error if it is expected")
+
+    def _report_lost(self, request: Any, error: P2PError, remedy: str) -> None:
+        what = LOST_ANSWER + type(request).__name__
+        drop = self._protocol._async_tasks.note_failure(what, error, remedy)
+        node = node_of(self._protocol.ctx)
+        if node is not None and isinstance(request, Request) and request.tid:
+            node._report_lost_answer(request.tid, drop)
 
     def _on_reply(self, sender: Address, reply: Reply) -> None:
         if not reply.tid:
@@ -182,13 +187,13 @@ class Rpc:
         if task is not None and task.path is not None:
             self._record_step(task.path, peer, call)
         call.on_cancel = self._withdraw
-        self._requests.ask(
-            address,
-            lambda tid: replace(request, tid=tid),
-            call.finish,
-            time_out,
-            timeout_s=timeout_s,
-        )
+
+        def make(tid: bytes) -> Request:
+            if self._requests._node is not None:  # in a model, it would add states
+                time_out.keywords["tid"] = tid
+            return replace(request, tid=tid)
+
+        self._requests.ask(address, make, call.finish, time_out, timeout_s=timeout_s)
 
     def _withdraw(self, call: AsyncCall[Any]) -> None:
         for pending in list(self._requests):
@@ -273,7 +278,11 @@ class Rpc:
 
 
 def _time_out(
-    call: AsyncCall[Any], address: Address, request: type, timeout_s: float
+    call: AsyncCall[Any],
+    address: Address,
+    request: type,
+    timeout_s: float,
+    tid: bytes = b"",
 ) -> None:
     reason = (
         f"{format_address(address)} did not reply to {request.__name__} within "
@@ -281,7 +290,7 @@ def _time_out(
         "return a Reply"
     )
     error = RequestTimeout(reason)
-    vars(error)["_unanswered"] = address, request.__name__  # a cluster may know why
+    vars(error)["_unanswered"] = address, tid  # a cluster may know why
     call.fail(error)
 
 

@@ -27,6 +27,7 @@ from p2pkit.core.addresses import Id
 from p2pkit.core.call_sites import (
     AWAITED,
     DISCARDED,
+    INSPECTED,
     KEPT,
     RETURNED,
     STORED,
@@ -129,10 +130,17 @@ class AsyncCall(Operation[T]):
         self.is_watched = True
         Operation.then(self, call)
 
-    def advice(self) -> str:
+    def advice(self, attribute: str = "") -> str:
         """Return what to write, if this call is mistaken for its result."""
         place = f" ({self.site})" if self.site else ""
-        return f"that is the call of {self.verb}{place}, not its result; {USE_AWAIT}"
+        mistake = f"that is the call of {self.verb}{place}, not its result"
+        if attribute and self.site and self.site.use == INSPECTED:
+            return f"{mistake}; {USE_AWAIT}. {self._parentheses()}.{attribute}"
+        return f"{mistake}; {USE_AWAIT}"
+
+    def _parentheses(self) -> str:
+        example = f"(await self.{self.verb}(...))"
+        return f"To use a part of the result, await needs parentheses: {example}"
 
     def _end_canceled(self) -> None:
         self.fail(Canceled(f"{self.verb} was canceled"))
@@ -158,7 +166,8 @@ class AsyncCall(Operation[T]):
         return True
 
     def __getitem__(self, _: object) -> NoReturn:  # also for loops and unpacking
-        raise TypeError(self._misuse("is not its result"))
+        reason = f"{self._misuse('is not its result')}. {self._parentheses()}[0]"
+        raise TypeError(reason)
 
     def __reduce__(self) -> NoReturn:
         raise TypeError(self._misuse("is not its result"))
@@ -582,12 +591,14 @@ class Tasks:
         what: str,
         error: Exception,
         remedy: str = "catch that error if it is expected",
-    ) -> None:
+    ) -> Dropped:
         """Report, without a crash, an error that has no one to receive it."""
         failure = f"{what}, which failed with {type(error).__name__}"
         if place := user_line(error):
             remedy = f"{remedy}; it was raised {place}"
-        self.protocol.ctx.emit(Dropped(failure, remedy)._with_error(error))
+        drop = Dropped(failure, remedy)._with_error(error)
+        self.protocol.ctx.emit(drop)
+        return drop
 
     def refuse_asyncio(self) -> NoReturn:
         """Crash the node, as a task of asyncio awaits one of its operations."""

@@ -122,6 +122,7 @@ class Network:
     ) -> None:
         self.seed = seed
         self.on_record = on_record
+        self._on_lost_answer: Callable[..., None] | None = None  # set by a cluster
         self.outside = outside
         self.faults = Plan() if faults is None else faults
         self.nodes: dict[str, NetNode] = {}

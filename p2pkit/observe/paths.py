@@ -21,6 +21,7 @@ from p2pkit.core import (
     format_address,
     short,
 )
+from p2pkit.core._guests import refuse_guest
 from p2pkit.core.libraries import load
 from p2pkit.core.trace import may_lack_item, select
 from p2pkit.observe.epidemic import Receipt, receipt_of, receipts
@@ -249,6 +250,7 @@ def hops_of(
     flights = getattr(what, "flights", what)
     if isinstance(flights, (list, tuple)):
         return _hops_of_list(list(flights), trace, called)
+    refuse_guest(what)
     raise LocalProtocolError(_NO_PATH.format(type(what).__name__))
 
 

@@ -110,6 +110,7 @@ class Simulation:
     ) -> None:
         self.seed = seed
         self.on_record = on_record
+        self._on_lost_answer: Callable[..., None] | None = None  # set by a cluster
         self.epoch_s = 1_735_689_600.0  # a run begins on 1 January 2025
         self.faults = Plan() if faults is None else faults
         if self.faults.link is None:

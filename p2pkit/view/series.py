@@ -9,6 +9,7 @@ from itertools import accumulate, pairwise
 from typing import Any, NamedTuple
 
 from p2pkit.core import Counters, LocalProtocolError, Record
+from p2pkit.core._guests import refuse_guest
 from p2pkit.core.trace import Trace
 from p2pkit.observe.frames import Film, MessageTransit
 from p2pkit.observe.paths import hops_of, news_of
@@ -58,6 +59,7 @@ def rates(source: Any, what: str = "messages", step_s: float | None = None) -> R
     if isinstance(flights, Film):
         return _sample_rates(_film_samples(flights, what))
     if not isinstance(flights, (list, tuple)):
+        refuse_guest(source)
         reason = (
             f"no rates in a {type(source).__name__}: give a window of messages, a "
             "film, or a list of (seconds, counters)"

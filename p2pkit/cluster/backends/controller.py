@@ -37,6 +37,7 @@ REPORT_KINDS = (
     "notes",
     "counters",
     "losses",
+    "lost answers",
     "stall",
 )
 """The kinds of message that hosts send without a request."""

@@ -64,6 +64,9 @@ SUSPENDED_COMMANDS = frozenset({"count", "tap", "tap_remotely", "untap"})
 
 MAX_STDOUT_CHARS = 65_536
 """Maximum characters that a host's nodes may print per batch of records."""
+MAX_PROMPT_CHARS = 2_000
+"""Characters per batch whose lines are sent at once. The call that caused them may end
+in another process, or never, and its caller should still see them."""
 MAX_RECORDS = 20_000
 """Maximum records buffered per batch; further ones are counted and dropped."""
 
@@ -106,6 +109,7 @@ class Host:
         self._replies: list[wire.Item] = []
         self._unsent: list[wire.Item] = []  # no reports are made while there are any
         self._records: list[Record] = []
+        self._lost_answers = deque[tuple[bytes, Record]](maxlen=MAX_RECORDS)
         self._records_timer: asyncio.TimerHandle | None = None
         self._losses = Losses(items=None)
         self._budget = TelemetryBudget()
@@ -115,7 +119,7 @@ class Host:
     async def run(self) -> None:
         """Serve until the process ends."""
         self._loop = asyncio.get_running_loop()
-        sys.stdout = self._stdout = StdoutForwarder(self._loop, self._flush)
+        sys.stdout = self._stdout = StdoutForwarder(self._loop, self._send_output)
         self._log_warning = warnings.showwarning
         warnings.showwarning = self._on_warning
         self._setup: asyncio.Future[tuple[int, dict[str, Any]]]
@@ -139,6 +143,7 @@ class Host:
             outside=setup["outside"],
             _began_s=setup.get("began_s"),
         )
+        network._on_lost_answer = self._on_lost_answer
         async with network:
             kind = SocketPopulation
             if is_external(protocol_class):
@@ -287,6 +292,15 @@ class Host:
         if self._population is not None:  # last: it may reply, after the record
             self._population.on_record(record)
 
+    def _on_lost_answer(self, tid: bytes, record: Record) -> None:
+        if not self._lost_answers:  # it must arrive before the request times out
+            self._loop.call_soon(self._flush)
+        self._lost_answers.append((tid, record))
+
+    def _send_output(self) -> None:
+        if not self._unsent and (text := self._stdout.take()):
+            self._send(wire.pack_reply("printed", 0, text))
+
     def _on_warning(
         self, message: Warning | str, category: type[Warning], *where: Any, **more: Any
     ) -> None:
@@ -319,6 +333,9 @@ class Host:
         if self._records:
             items.append(wire.pack_records(self._records))
             self._records = []
+        if self._lost_answers:
+            items.append(wire.pack_reply("lost answers", 0, list(self._lost_answers)))
+            self._lost_answers.clear()
         items += self._replies
         self._replies = []
         if items:
@@ -358,15 +375,27 @@ class StdoutForwarder(io.TextIOBase):
         self._send = send
         self._text = ""
         self._cut_chars = 0
+        self._batch_chars = 0
+        self._loop_thread = threading.get_native_id()  # differs in a forked child too
 
     def write(self, text: str) -> int:
         """Buffer the text for the next batch, up to `MAX_STDOUT_CHARS` characters."""
-        if not self._text and text:  # may run in a thread that the protocol started
-            self._loop.call_soon_threadsafe(self._loop.call_later, BATCH_S, self._send)
         room = MAX_STDOUT_CHARS - len(self._text)
         self._text += text[:room]
         self._cut_chars += max(0, len(text) - room)
+        is_first = not self._batch_chars
+        self._batch_chars += len(text)
+        if is_first and text:  # may run in a thread that the protocol started
+            loop = self._loop
+            loop.call_soon_threadsafe(loop.call_later, BATCH_S, self._end_batch)
+        is_prompt = self._batch_chars <= MAX_PROMPT_CHARS and text.endswith("\n")
+        if is_prompt and threading.get_native_id() == self._loop_thread:
+            self._send()
         return len(text)
+
+    def _end_batch(self) -> None:
+        self._batch_chars = 0
+        self._send()
 
     def take(self) -> str:
         """Return and clear the buffered text, which says if it was cut."""

@@ -45,6 +45,7 @@ from p2pkit.core import (
     Targets,
     TransportError,
 )
+from p2pkit.core._iterators import collect
 from p2pkit.core.context import done
 from p2pkit.core.errors import about_dead_node
 from p2pkit.core.state import details_of, state_of
@@ -181,7 +182,7 @@ class Population:
             kwargs = {key: shield(argument) for key, argument in kwargs.items()}
         value = self._call_guarded(name, call, args, kwargs, mismatches)
         if hasattr(value, "__next__"):  # a generator's code runs only now
-            value = self._call_guarded(name, tuple, (value,), None, mismatches)
+            value = self._call_guarded(name, collect, (value, verb), None, mismatches)
         if verb == "inspect" and _returns_copy(call):
             return value
         if not isinstance(value, Operation):
@@ -232,11 +233,11 @@ class Population:
         address = self.nodes[name].me.address
         return tables + nat_tables(self.plan.internet, address, self.driver.now())
 
-    def do_kill(self, name: str) -> bytes | None:
-        """Kill a node; return its persistent state."""
+    def do_kill(self, name: str, fate: str = "was killed") -> bytes | None:
+        """Kill a node, and tell its callers its `fate`; return its persistent state."""
         saved = self.do_save(name, is_killed=True)
         self.nodes[name].kill()
-        self._fail_pending(name, ClusterError(f"{name} was killed"))
+        self._fail_pending(name, ClusterError(f"{name} {fate}"))
         return saved
 
     def do_stop(self, name: str) -> bytes | None:

@@ -85,6 +85,8 @@ class VirtualCarrier:
     epoch_s = 0.0
     on_counters: Callable[[Any], object]  # never called: this host cannot exit
     on_losses: Callable[[Any], object]  # never called: it drops no records
+    on_lost_answer: Callable[[bytes, Record], None]
+    on_warning: Callable[[str], None]  # never called: nodes warn in this process
     is_paced = False  # whether its owner keeps it in step with the wall clock
 
     def __init__(self, task: HostConfig) -> None:
@@ -134,6 +136,7 @@ class VirtualCarrier:
 
         self._on_update = on_news
         self.simulation = Simulation(seed=task.seed, faults=plan, on_record=saw)
+        self.simulation._on_lost_answer = self.on_lost_answer
         self.simulation.between_batches = self.lock.yield_to_waiters
         kind = task.node_class()
         config = task.config

@@ -20,18 +20,20 @@ Call = tuple[int, str, tuple[Any, ...]]
 READ_ONLY_METHODS = frozenset({"inspect", "neighbors", "save"})
 """Methods that change and send nothing; histories leave them out."""
 
+USE_INSPECT = "To read a node's attributes, call its inspect()"
+
 
 class UnknownVerb(ClusterError, AttributeError):
     """The protocol has no public method of that name."""
 
 
-def require_method(protocol_class: type[Any], verb: str) -> None:
+def require_method(protocol_class: type[Any], verb: str, advice: str = "") -> None:
     """Raise `UnknownVerb` unless the protocol has this public method."""
     if not is_public_method(protocol_class, verb):
         name = protocol_class.__name__
         verbs = ", ".join(public_methods(protocol_class))
         reason = f"{name} has no method {brief(verb)}; it has {verbs}"
-        raise UnknownVerb(reason)
+        raise UnknownVerb(f"{reason}. {advice}" if advice else reason)
 
 
 @lru_cache(maxsize=256)

@@ -5,7 +5,7 @@ died. The controller has seen the crashes and drops of all nodes. It raises a co
 the error, so the history and the node's own operation keep the original.
 """
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Mapping
 from concurrent.futures import Future
 from copy import copy
 from typing import Any
@@ -13,7 +13,11 @@ from typing import Any
 from p2pkit.cluster.control.members import NodeRecord
 from p2pkit.core import Address, Dropped, Record, RequestTimeout
 from p2pkit.core.driver import LOST_TRAFFIC
+from p2pkit.core.recent import Recent
 from p2pkit.core.rpc import LOST_ANSWER
+
+MAX_LOST_ANSWERS = 10_000
+"""How many requests are remembered whose answers were dropped."""
 
 
 class ErrorExplainer:
@@ -29,6 +33,7 @@ class ErrorExplainer:
         self._name_of = name_of
         self._failed: dict[str, str] = {}  # by node: its crash, or its process's exit
         self._drops: dict[str, dict[str, str]] = {}  # by node, then by `what`
+        self._lost_answers = Recent[tuple[str, bytes], Record](MAX_LOST_ANSWERS)
 
     def on_failure(self, node: NodeRecord) -> None:
         """Note a node that has died although no one asked for that."""
@@ -37,10 +42,12 @@ class ErrorExplainer:
     def on_drop(self, record: Record, drop: Dropped) -> None:
         """Note a drop, if it may leave a request without its reply."""
         if drop.what.startswith((LOST_ANSWER, LOST_TRAFFIC)):
-            when = f"at {record.at_s:.1f} s"
-            text = f"{when}, {record.node} dropped {drop.what}; {drop.remedy}"
             earlier = self._drops.get(record.node, {})
-            self._drops[record.node] = earlier | {drop.what: text}
+            self._drops[record.node] = earlier | {drop.what: _describe(record)}
+
+    def on_lost_answer(self, tid: bytes, record: Record) -> None:
+        """Note the drop that has left the request with this `tid` unanswered."""
+        self._lost_answers.put((record.node, tid), record)
 
     def forget(self, node: NodeRecord) -> None:
         """Forget the failures of a node that starts again."""
@@ -75,31 +82,42 @@ class ErrorExplainer:
             return node.with_cause(str(error))
         if type(error) is not RequestTimeout:  # a subclass may build its own message
             return ""
-        unanswered = getattr(error, "_unanswered", None)
-        if unanswered and (cause := next(self._peer_failures(*unanswered), "")):
+        address, tid = getattr(error, "_unanswered", (None, b""))
+        peer = self._node_at(address) if address else None
+        if peer and (cause := self._why_unanswered(peer, tid)):
             what, _, _guesses = str(error).partition(": ")
             return f"{what}. The likely cause: {cause}"
-        if failure := self._latest_failure():
+        if failure := self._latest_failure(peer.name if peer and tid else ""):
             return f"{error}\nThis failure may be related: {failure}"
         return ""
 
-    def _peer_failures(self, address: Address, request: str) -> Iterator[str]:
-        """Yield the known reasons why the node at an address has not answered."""
+    def _node_at(self, address: Address) -> NodeRecord | None:
         node = self._nodes.get(self._name_of(address))
-        if node is None or node.address != address:
-            return
-        if node.state != "alive":
-            yield node.cause_of_death or f"{node.name} is {node.state}"
-        relevant = (f"{LOST_ANSWER}{request},", LOST_TRAFFIC)
-        for what, text in reversed(self._drops.get(node.name, {}).items()):
-            if what.startswith(relevant):
-                yield text
+        return node if node is not None and node.address == address else None
 
-    def _latest_failure(self) -> str:
-        """Return the latest crash, or else a drop; empty if there is neither."""
+    def _why_unanswered(self, peer: NodeRecord, tid: bytes) -> str:
+        """Return why a peer has not answered a request; empty if that is unknown."""
+        if peer.state != "alive":
+            return peer.cause_of_death or f"{peer.name} is {peer.state}"
+        record = self._lost_answers.get((peer.name, tid))
+        return _describe(record) if record else ""
+
+    def _latest_failure(self, asked: str) -> str:
+        """Return the latest crash, or else a drop; empty if there is neither.
+
+        The answers that the node `asked` has dropped belong to other requests.
+        """
         # Copies, since the control thread may add to them
         if causes := list(self._failed.values()):
             return causes[-1]
-        if drops := list(self._drops.values()):
-            return next(reversed(drops[-1].values()))
+        for name, drops in reversed(list(self._drops.items())):
+            for what, text in reversed(drops.items()):
+                if name != asked or not what.startswith(LOST_ANSWER):
+                    return text
         return ""
+
+
+def _describe(record: Record) -> str:
+    drop = record.event
+    assert isinstance(drop, Dropped)
+    return f"at {record.at_s:.1f} s, {record.node} dropped {drop.what}; {drop.remedy}"

@@ -21,9 +21,15 @@ from p2pkit.core import ControlLost, RequestTimeout
 class CallFutures:
     """The pending futures of one run."""
 
-    def __init__(self, carrier: HostRunner, explainer: ErrorExplainer) -> None:
+    def __init__(
+        self,
+        carrier: HostRunner,
+        explainer: ErrorExplainer,
+        show_output: Callable[[], None],
+    ) -> None:
         self.carrier = carrier
         self.explainer = explainer
+        self.show_output = show_output
         self._pending: dict[CallFuture, bool] = {}
         self._wakeups: list[Future[None]] = []  # of the threads that let time pass
 
@@ -96,11 +102,17 @@ class CallFuture(Future[Any]):
 
     def result(self, timeout: float | None = None) -> Any:
         """Wait for the call, and return its result."""
-        return super().result(self._wait(self.done, timeout))
+        try:
+            return super().result(self._wait(self.done, timeout))
+        finally:
+            self._owner.show_output()
 
     def exception(self, timeout: float | None = None) -> BaseException | None:
         """Wait for the call, and return its error or None."""
-        return super().exception(self._wait(self.done, timeout))
+        try:
+            return super().exception(self._wait(self.done, timeout))
+        finally:
+            self._owner.show_output()
 
     def _wait(
         self, is_over: Callable[[], bool], timeout_s: float | None

@@ -3,6 +3,7 @@
 import logging
 from collections.abc import Callable
 from concurrent.futures import Future
+from contextlib import suppress
 from typing import Any
 
 from p2pkit.cluster.backends.carrier import HostRunner
@@ -17,6 +18,12 @@ COMMAND_TIMEOUT_S = 30.0
 
 STUCK_GRACE_S = COMMAND_TIMEOUT_S
 """How long a stuck node may take before its state is given up: it may only be slow."""
+
+FLUSH_TIMEOUT_S = 0.25
+"""How long an error waits for the output of a host that is busy."""
+
+FLUSH_PAUSE_S = 0.05
+"""Minimum time between two such waits, so that a loop of failing calls stays fast."""
 
 
 def timeout_error(carrier: HostRunner, what: str, advice: str) -> RequestTimeout:
@@ -42,6 +49,7 @@ class Hosts:
         self.records = records
         self._explainer = explainer
         self._on_error = on_error
+        self._next_flush_s = 0.0
 
     def paused(self) -> set[int]:
         """Return the hosts whose processes are paused and so cannot reply."""
@@ -55,6 +63,16 @@ class Hosts:
         return [
             host for host in hosts if host not in paused and self.carrier.is_up(host)
         ]
+
+    def flush_output(self) -> None:
+        """Wait briefly for what the hosts have printed but not yet delivered."""
+        carrier = self.carrier
+        if carrier.now() < self._next_flush_s or carrier.stuck_nodes():
+            return
+        with suppress(ClusterError):  # it is closed, or the caller must not block
+            replies = [carrier.begin(host, "flush") for host in self.responsive()]
+            carrier.wait(replies, FLUSH_TIMEOUT_S)
+        self._next_flush_s = carrier.now() + FLUSH_PAUSE_S
 
     def stays_stuck(self, nodes: list[NodeRecord]) -> bool:
         """Return whether one of the nodes blocks its host beyond a grace period."""

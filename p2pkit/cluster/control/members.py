@@ -13,6 +13,9 @@ from p2pkit.core import Address, ClusterError, Counters, Crashed
 from p2pkit.faults import Plan
 from p2pkit.observe import NodeSnapshot
 
+IS_AWAY = "is away: her laptop is not connected"
+"""What follows a student's name in the error of a call that a gap has ended."""
+
 
 class NodeRecord:
     """The controller's record of one node; it outlives the node's restarts."""
@@ -187,9 +190,8 @@ def group_by_host(nodes: Iterable[NodeRecord]) -> dict[int, list[NodeRecord]]:
 def warn_of_failed_joins(errors: Sequence[str]) -> bool:
     """Log one warning for errors like ``name: reason``; return whether it did."""
     # A join that a kill or a stop has ended did not fail.
-    errors = [
-        error for error in errors if not error.endswith(("was killed", "was stopped"))
-    ]
+    endings = "was killed", "was stopped", IS_AWAY
+    errors = [error for error in errors if not error.endswith(endings)]
     if errors:
         more = f"; and {len(errors) - 3} more" if len(errors) > 3 else ""
         logging.getLogger("p2pkit").warning(

@@ -9,6 +9,7 @@ from __future__ import annotations
 import logging
 import signal
 import socket
+import sys
 import warnings
 from collections import deque
 from collections.abc import Callable, Sequence
@@ -16,6 +17,7 @@ from concurrent.futures import Future
 from contextlib import suppress
 from functools import cached_property, partial
 from numbers import Integral
+from threading import current_thread, main_thread
 from typing import TYPE_CHECKING, Any, Protocol
 
 import msgspec
@@ -134,13 +136,16 @@ class ClusterRun:
         self._name_width = max(2, len(str(size - 1)))
         self.unreported_exits: deque[str] = deque()  # of hosts that no fault ended
         self.carrier = make_carrier(self._on_host_exit)
+        self._warnings: deque[str] = deque()  # of nodes, and not yet reported
+        self.carrier.on_warning = self._warnings.append
         self.carrier.on_counters = self._store_counters
         self.carrier.on_losses = self.trace._note_gap
         self.explainer = ErrorExplainer(self.by_name, self._name_of)
+        self.carrier.on_lost_answer = self.explainer.on_lost_answer
         self.hosts = Hosts(
             self.carrier, self.records, self._mark_reported, self.explainer
         )
-        self.futures = CallFutures(self.carrier, self.explainer)
+        self.futures = CallFutures(self.carrier, self.explainer, self.show_output)
         self.history = History(self.carrier.now)
         # Crashes not yet reported
         self.unreported_crashes: list[tuple[str, Crashed]] = []
@@ -394,7 +399,9 @@ class ClusterRun:
     # Node lifecycle. A node that is alone in its host process is killed with SIGKILL
     # and paused with SIGSTOP. Otherwise the driver acts on that node only.
 
-    def kill(self, node: NodeRecord, note: str = "killed") -> None:
+    def kill(
+        self, node: NodeRecord, note: str = "killed", fate: str = "was killed"
+    ) -> None:
         """Crash a node, keeping what its `save` returns as its persistent state."""
         if node.away_state:
             node.mark_dead(f"{node.name} was killed")
@@ -405,14 +412,14 @@ class ClusterRun:
             return
         is_alone = self._has_own_process(node)
         if not is_alone:
-            node.disk = self.hosts.request(node.host, "kill", node.name)
+            node.disk = self.hosts.request(node.host, "kill", node.name, fate)
         elif node.state == "alive":
             node.disk = self.hosts.request(node.host, "save", node.name, True)
         self.frame_builder.begin_note(node.name, f"{node.name} {note}")
         if is_alone:
             node.is_exit_expected = True
             self._signal(node, "kill")
-        node.mark_dead(f"{node.name} was killed")
+        node.mark_dead(f"{node.name} {fate}")
         node.paused_snapshot = None
         self.update_targets()
 
@@ -617,6 +624,9 @@ class ClusterRun:
             fix = "resume" if node.state == "paused" else "restart"
             remedy = f"{fix}({index}) first"
             reason = f"{node.name} is {node.state} and cannot {verb}: {remedy}"
+            if node.away_state:
+                reason = f"{node.name} is away, so her node is dead and cannot {verb}"
+                reason += ": try again when she is back"
             if verb not in READ_ONLY_METHODS:
                 self.history.refuse(node.index, verb, bound, reason)
             raise ClusterError(node.with_cause(reason))
@@ -806,27 +816,61 @@ class ClusterRun:
         Identical crashes share one warning: a bug usually crashes every node.
         Raises `ClusterError` if a scheduled step has failed since the last report.
         """
-        if self.unreported_exits:
-            self.report_exits()
-        if output := self.carrier.take_output():
-            print(output, end="")  # noqa: T201 (stdout may be None)
-        if self.socket_shortage is not None:
-            why = self.socket_shortage.why
-            self.socket_shortage = None
-            warnings.warn(f"nodes lack sockets for streams: {why}", stacklevel=3)
-        crashes, self.unreported_crashes = self.unreported_crashes, []
-        groups: dict[tuple[str, str], list[tuple[str, Crashed]]] = {}
-        for crash in crashes:
-            groups.setdefault((crash[1].error, crash[1].where), []).append(crash)
-        for (name, event), *others in groups.values():
-            more = f" and {len(others)} more" if others else ""
-            warnings.warn(event.sentence(name + more), CrashWarning, stacklevel=3)
+        self._print_output()
+        self._repeat_warnings(_warn)
+        self._warn_of_crashes(_warn)
         if (error := self.failed_step) is not None:
             self.failed_step = None
             notes = getattr(error, "__notes__", ())
             cause = error if isinstance(error, P2PError) else repr(error)
             reason = "\n".join([f"a scheduled step failed: {cause}", *notes])
             raise ClusterError(reason) from error
+
+    def show_output(self, *, with_crashes: bool = True) -> None:
+        """Show what `report` shows, but leave what it would raise to the next report.
+
+        So the result or the error of the call that is ending stays as it is.
+        """
+        if current_thread() is main_thread():  # a view's output reaches no cell
+            if sys.exception() is not None and not self.is_virtual:
+                self.hosts.flush_output()
+            self._print_output()
+            self._repeat_warnings(_try_to_warn)
+            if with_crashes:
+                self._warn_of_crashes(_try_to_warn)
+
+    def _print_output(self) -> None:
+        if self.unreported_exits:
+            self.report_exits()
+        if output := self.carrier.take_output():
+            try:
+                print(output, end="")  # noqa: T201 (stdout may be None)
+            except UnicodeEncodeError:  # as for a pipe on Windows
+                escaped = output.encode("ascii", "backslashreplace").decode()
+                print(escaped, end="")  # noqa: T201
+
+    def _repeat_warnings(self, warn: Callable[[Warning], bool]) -> None:
+        pending = self._warnings
+        if (shortage := self.socket_shortage) is not None:
+            self.socket_shortage = None
+            pending.append(f"nodes lack sockets for streams: {shortage.why}")
+        while pending:
+            with suppress(IndexError):  # another thread has reported it
+                text = pending.popleft()
+                if not warn(UserWarning(text)):
+                    pending.appendleft(text)
+                    return
+
+    def _warn_of_crashes(self, warn: Callable[[Warning], bool]) -> None:
+        crashes, self.unreported_crashes = self.unreported_crashes, []
+        groups: dict[tuple[str, str], list[tuple[str, Crashed]]] = {}
+        for crash in crashes:
+            groups.setdefault((crash[1].error, crash[1].where), []).append(crash)
+        for group in groups.values():
+            (name, event), *others = group
+            more = f" and {len(others)} more" if others else ""
+            if not warn(CrashWarning(event.sentence(name + more))):
+                self.unreported_crashes += group
 
     def _mark_reported(self, error: Exception) -> None:
         """Forget the crashes that an error raised to the caller already describes."""
@@ -855,3 +899,17 @@ class ClusterRun:
                 )
                 raise self.explainer.explain(timeout_error(self.carrier, what, advice))
             self.carrier.step()
+
+
+def _warn(warning: Warning) -> bool:
+    warnings.warn(warning, stacklevel=5)
+    return True
+
+
+def _try_to_warn(warning: Warning) -> bool:
+    """Issue a warning; return False if a filter has turned it into an error."""
+    try:
+        warnings.warn(warning, stacklevel=5)
+    except Warning:
+        return False
+    return True

@@ -6,6 +6,7 @@ import threading
 import time
 from collections.abc import Callable
 from contextlib import suppress
+from math import inf
 
 from msgspec.structs import replace
 
@@ -51,7 +52,8 @@ class Client:
         self._certificate = b""  # of the room
         self._unanswered = 0  # inputs of this connection
         self._outdated = 0  # inputs of earlier ones, whose answers are left out
-        self._heard_s = 0.0  # when the latest input came
+        self._deadline_s = inf  # for reconnecting; an input lifts it
+        self._tried_s = 0.0  # when the latest attempt to reconnect began
         self._loop = asyncio.SelectorEventLoop()
         self._writer: asyncio.StreamWriter | None = None
         self._is_greeted = False  # nothing may be written ahead of the hello
@@ -125,12 +127,15 @@ class Client:
         return last
 
     async def _reconnect(self) -> asyncio.StreamReader:
+        self._deadline_s = min(self._deadline_s, time.monotonic() + RECONNECT_S)
         while True:
             await asyncio.sleep(RETRY_S)
-            if time.monotonic() > self._heard_s + RECONNECT_S:
+            # The laptop may have slept past the deadline, so one attempt follows it.
+            if self._tried_s > self._deadline_s:
                 minutes = RECONNECT_S / 60
                 reason = f"{_LOST}, and has not returned in {minutes:g} minutes"
                 raise ClusterError(reason)
+            self._tried_s = time.monotonic()
             try:
                 reader, certificate = await self._connect()
             except ClusterError:  # even a refusal may come from a tunnel that is down
@@ -186,7 +191,7 @@ class Client:
             if not isinstance(frame, frames.Input):
                 last: frames.Dismissed | frames.Suspended = frame
                 return last
-            self._heard_s = time.monotonic()
+            self._deadline_s = inf
             self._unanswered += 1
             self._on_input(frame)
 

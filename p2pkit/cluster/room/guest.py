@@ -13,7 +13,14 @@ from itertools import count
 from typing import Any
 
 from p2pkit.cluster.class_warnings import warn_of_mistakes
-from p2pkit.cluster.control.calls import method_of, require_method
+from p2pkit.cluster.cluster import Cluster
+from p2pkit.cluster.control.calls import (
+    READ_ONLY_METHODS,
+    USE_INSPECT,
+    UnknownVerb,
+    method_of,
+    require_method,
+)
 from p2pkit.cluster.options import DEFAULT_TIMEOUT_S, require_seconds
 from p2pkit.cluster.room import admission, frames, tls
 from p2pkit.cluster.room.activity import Activity
@@ -23,9 +30,10 @@ from p2pkit.cluster.room.reruns import Reruns
 from p2pkit.cluster.room.values import dump_or_describe
 from p2pkit.cluster.room.worker import OwnCall, Worker
 from p2pkit.core import Address, ClusterError, Id, RequestTimeout, format_address
+from p2pkit.core._guests import NO_CLUSTER
 from p2pkit.core._waits import wait_for_all
 from p2pkit.core.async_methods import wrap_async_methods
-from p2pkit.core.context import public_methods
+from p2pkit.core.context import is_public_method, public_methods
 from p2pkit.core.errors import Closing, close_on_error
 from p2pkit.core.libraries import ipython_shell
 
@@ -148,8 +156,11 @@ class Guest(Closing):
 
     def __getattr__(self, verb: str) -> Callable[..., Any]:
         if verb.startswith("_"):
-            raise AttributeError(verb)
-        require_method(self._protocol_class, verb)
+            raise AttributeError(NO_CLUSTER if verb in ("_run", "_task") else verb)
+        if hasattr(Cluster, verb) and not is_public_method(self._protocol_class, verb):
+            reason = f"{NO_CLUSTER} (a Guest has no method {verb!r})"
+            raise UnknownVerb(reason)
+        require_method(self._protocol_class, verb, USE_INSPECT)
 
         def call(*args: Any, timeout_s: float | None = None, **kwargs: Any) -> Any:
             __tracebackhide__ = True
@@ -188,7 +199,9 @@ class Guest(Closing):
 
     def _wait_for(self, call: OwnCall, limit_s: float) -> Any:
         __tracebackhide__ = True
-        if wait_for_all([call.future], limit_s):
+        has_ended = wait_for_all([call.future], limit_s)
+        self._warn_of_gap(call)
+        if has_ended:
             return call.future.result()
         reason = f"{call.verb} has not ended after {limit_s:g} s"
         if self._worker.is_away:
@@ -198,6 +211,18 @@ class Guest(Closing):
                 "reconnects by itself, so try again later"
             )
         raise RequestTimeout(reason)
+
+    def _warn_of_gap(self, call: OwnCall) -> None:
+        worker = self._worker
+        if call.request.request not in worker.calls_in_gap:
+            return
+        worker.calls_in_gap.discard(call.request.request)
+        if worker.is_alive and call.verb not in READ_ONLY_METHODS:
+            logging.getLogger("p2pkit").warning(
+                "%s was under way during a gap in the network, so its messages may "
+                "have been lost and its result may be wrong: repeat the call",
+                call.verb,
+            )
 
     def _find_predecessor(self) -> Guest | None:
         """Return the guest of an earlier run of this cell whose seat it takes."""

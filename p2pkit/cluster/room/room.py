@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
+from weakref import WeakSet
 
 from p2pkit.cluster.cluster import Cluster, Node, NodeSelector
 from p2pkit.cluster.room.addresses import parse_listen
@@ -28,6 +29,7 @@ _REFUSED_OPTIONS = (
 )
 
 _rooms: Reruns[Room] = Reruns()
+_all_rooms: WeakSet[Room] = WeakSet()  # also those of scripts and of other cells
 
 
 class Room(Cluster):
@@ -89,8 +91,10 @@ class Room(Cluster):
             for earlier in _rooms.earlier():
                 if earlier._listens_at(address):
                     earlier.close()
+            _require_no_room_at(address)
             self._seating = Seating(self.run, address)
         _rooms.add(self)
+        _all_rooms.add(self)
 
     @property
     def address(self) -> str:
@@ -197,3 +201,14 @@ class Room(Cluster):
         assert self.run is not None  # raises if closed
         assert self._seating is not None
         return self._seating
+
+
+def _require_no_room_at(address: Address) -> None:
+    for room in list(_all_rooms):
+        if room._listens_at(address):
+            reason = (
+                f"cannot open a room at {room.address}: your own "
+                f"{room.protocol_class.__name__} room is still open there; close it "
+                "first, as in room.close()"
+            )
+            raise ClusterError(reason)

@@ -10,7 +10,7 @@ from functools import partial
 from typing import Any
 
 from p2pkit.cluster.control.calls import READ_ONLY_METHODS
-from p2pkit.cluster.control.members import NodeRecord
+from p2pkit.cluster.control.members import IS_AWAY, NodeRecord
 from p2pkit.cluster.control.run import ClusterRun
 from p2pkit.cluster.room.admission import look_alike
 from p2pkit.cluster.room.news import Arrived, Back, Left, News, Requested, Resigned
@@ -199,7 +199,7 @@ class Seating:
     def _suspend(self, node: NodeRecord) -> None:
         """Show a node as down, while its laptop keeps its state."""
         state = node.state
-        self._run.kill(node, "disconnected")
+        self._run.kill(node, "disconnected", IS_AWAY)
         node.mark_dead(f"The laptop of {node.name} is not connected")
         node.away_state = state
 

@@ -74,6 +74,7 @@ class Worker:
     `joined` with its bootstrap. `me` and `roster` are the latest from the room.
     `own_calls` has her calls that have not ended, by the number of their request.
     `is_away` is true from a gap in the network until her node goes on.
+    `calls_in_gap` has the numbers of the calls that were under way when one began.
     """
 
     def __init__(
@@ -91,6 +92,8 @@ class Worker:
         self.messages = MessageLog()
         self.is_alive = False
         self.is_away = False
+        self.calls_in_gap: set[int] = set()
+        self._heard_s = time.monotonic()  # when the latest input came
         self._life = 0  # see `frames.Start`
         self._begun: set[int] = set()  # of `own_calls`
         self._grace: NodeTimer | None = None
@@ -114,6 +117,12 @@ class Worker:
 
     def put(self, frame: frames.Input) -> None:
         """Queue an input."""
+        now_s = time.monotonic()
+        is_late = now_s - self._heard_s > frames.SILENT_HEARTBEATS * frames.HEARTBEAT_S
+        self._heard_s = now_s
+        # Inputs that a gap has held up may end a call before the news of the gap comes.
+        if is_late and not self.is_away:
+            self.calls_in_gap.update(self.own_calls)
         self._inputs.put(frame)
 
     def report(self) -> NodeReading | None:
@@ -212,6 +221,8 @@ class Worker:
         return answer
 
     def _on_gap(self) -> None:
+        self.calls_in_gap -= set(self.own_calls) - self._begun  # they begin afterwards
+        self.calls_in_gap |= self._begun
         if self._grace is not None:
             self._grace.cancel()
         if not self.is_away:

@@ -19,6 +19,7 @@ from p2pkit.core import (
     RemoteProtocolError,
 )
 from p2pkit.core._attributes import note_initial_attributes
+from p2pkit.core._iterators import collect
 from p2pkit.core.driver import MAX_DATAGRAM_BYTES, require_ran
 from p2pkit.core.events import detached
 from p2pkit.harness.exhaustive import deadlines
@@ -220,7 +221,7 @@ class ModelNode:
         """Return the result of a method, or its operation."""
         method = getattr(self.protocol, verb)
         result = self._started(method(*copied(args), **copied(kwargs)))
-        return tuple(result) if hasattr(type(result), "__next__") else result
+        return collect(result, verb) if hasattr(type(result), "__next__") else result
 
     def _started(self, result: Any) -> Any:
         if type(result) is CoroutineType:  # of a mixin's method

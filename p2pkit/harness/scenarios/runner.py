@@ -24,6 +24,7 @@ from p2pkit.core import (
     Record,
     Settings,
 )
+from p2pkit.core._iterators import collect
 from p2pkit.core._waits import wait_for_all
 from p2pkit.core.context import public_methods
 from p2pkit.faults import Partition, Plan
@@ -302,8 +303,9 @@ class Run:
             store = partial(self.results.__setitem__, number)
             value.then(lambda ended: store(ended.error or copied(ended.result)))
         else:
-            is_iterator = hasattr(value, "__next__")
-            self.results[number] = copied(tuple(value) if is_iterator else value)
+            if hasattr(value, "__next__"):
+                value = collect(value, act.verb)
+            self.results[number] = copied(value)
 
 
 def empty_run() -> Run:

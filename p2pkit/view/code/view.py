@@ -11,6 +11,7 @@ from typing import Any, Self
 
 from p2pkit.cluster import Cluster
 from p2pkit.core import LocalProtocolError
+from p2pkit.core._guests import refuse_guest
 from p2pkit.core.errors import close_on_error
 from p2pkit.protocols.registry import require_protocol
 from p2pkit.scenes.scenario import scenario_of
@@ -80,6 +81,7 @@ def _class_of(subject: Any) -> type[Any]:
         clusters.require_traceable(subject)
         subject = subject.protocol_class
     if not isinstance(subject, type):
+        refuse_guest(subject)
         reason = (
             f"cannot compare {subject!r:.60}: pass a protocol class, or a cluster in "
             "virtual time"

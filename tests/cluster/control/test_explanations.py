@@ -1,5 +1,6 @@
 """An error names the failure behind it, and correct code gets no warning."""
 
+import re
 import warnings
 from contextlib import contextmanager
 
@@ -156,6 +157,19 @@ def test_replies_that_are_too_long_are_explained_and_logged_once(carrier, caplog
         assert len(cluster.trace.of(Dropped)) == 1
     [message] = caplog.messages
     assert "max_bytes" in message
+
+
+@pytest.mark.parametrize("carrier", BACKENDS)
+def test_a_drop_is_the_cause_of_only_its_own_request(carrier):
+    with started(carrier) as cluster:
+        calls = [(0, "read", (size, 1)) for size in (2000, 3000)]
+        first, repeat = cluster.call_many(calls, return_errors=True)
+        cluster.cut_link(0, 1)
+
+        assert re.search(r"(?s)likely cause.* 20\d\d bytes", str(first))
+        assert re.search(r"(?s)likely cause.* 30\d\d bytes", str(repeat))
+        with pytest.raises(RequestTimeout, match=r"did not return a Reply$"):
+            cluster[0].read(2000)
 
 
 def test_a_refused_request_is_reported_once_with_the_refusal():

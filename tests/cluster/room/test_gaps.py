@@ -9,12 +9,13 @@ import pytest
 from IPython.core.interactiveshell import InteractiveShell
 from traitlets.config import Config
 
-from p2pkit import Guest, Room, check, textbook, watch
+from p2pkit import Guest, Room, check, space_time, still, textbook, watch
 from p2pkit.cluster.room import client, frames, server, worker
 from p2pkit.core import (
     ClusterError,
     Message,
     MsgpackCodec,
+    P2PError,
     Protocol,
     RequestTimeout,
     format_address,
@@ -54,6 +55,11 @@ class Diary(Protocol):
         await self.sleep(1)
         self.notes.append(text)
         return self.notes
+
+    async def wait_for_note(self, text: str):
+        self.notes.append("waiting")
+        while text not in self.notes:
+            await self.sleep(0.05)
 
     def read(self):
         return self.notes
@@ -243,6 +249,44 @@ def test_a_guest_does_not_slip_into_a_new_room(hall, link, ada):
         assert other.room.students == []
 
 
+def test_only_a_call_that_a_gap_has_met_gives_a_warning(hall, link, ada, caplog):
+    with ThreadPoolExecutor() as pool:
+        hers = pool.submit(ada.wait_for_note, "go")
+        lecturers = hall.room.begin("Ada", "wait_for_note", "go")
+        hall.until(lambda: ada.read().count("waiting") == 2)
+        cut(hall, link, ada)
+        later = pool.submit(ada.keep, "go")
+
+        link.mend()
+
+        later.result()
+        hers.result()
+    [warning] = [text for text in caplog.messages if "repeat" in text]
+    assert warning.startswith("wait_for_note was under way")
+    assert "Ada is away" in str(lecturers.exception())
+
+
+def test_a_guest_tries_once_after_the_deadline(hall, link, ada, monkeypatch):
+    monkeypatch.setattr(client, "RECONNECT_S", 0)
+    on_gap = ada._client._on_gap
+
+    def mend_at_once(reason):
+        link.mend()
+        on_gap(reason)
+
+    monkeypatch.setattr(ada._client, "_on_gap", mend_at_once)
+
+    link.cut()
+
+    assert ada.read() == ["before"]
+
+
+def test_what_needs_a_cluster_refers_a_guest_to_her_view(ada):
+    for function in still, space_time, check.connected:
+        with pytest.raises(P2PError, match=r"whole cluster.*watch\(me\)"):
+            function(ada)
+
+
 def test_a_guest_gives_up_in_the_end(hall, link, ada, monkeypatch):
     monkeypatch.setattr(client, "RECONNECT_S", 0.3)
 
@@ -369,7 +413,7 @@ def test_the_lecturers_cell_replaces_its_room(shell):
     shell.run_cell(cell, cell_id="open").raise_error()
     first = shell.user_ns["room"]
 
-    with pytest.raises(ClusterError, match="close any earlier room"):
+    with pytest.raises(ClusterError, match=r"your own Diary .* room\.close\(\)"):
         shell.run_cell(cell, cell_id="another").raise_error()
     shell.run_cell(cell, cell_id="open").raise_error()
 

@@ -343,7 +343,7 @@ def test_refuses_what_cannot_be_a_room(options, why):
 
 
 def test_a_second_room_at_an_address_says_what_to_do(hall):
-    with pytest.raises(ClusterError, match="close any earlier room"):
+    with pytest.raises(ClusterError, match=r"your own .* room\.close\(\)"):
         Room(Writer, 2, listen=hall.room.address)
 
 

@@ -1,0 +1,115 @@
+"""A call shows what the nodes have printed and warned of, however it ends."""
+
+# ruff: noqa: T201
+
+import warnings
+from contextlib import suppress
+
+import pytest
+
+from p2pkit import Cluster
+from p2pkit.cluster.control import hosts
+from p2pkit.core import (
+    ClusterError,
+    CrashWarning,
+    MsgpackCodec,
+    Protocol,
+    Reply,
+    Request,
+    RequestTimeout,
+)
+
+pytestmark = [pytest.mark.sockets, pytest.mark.usefixtures("classes_by_value")]
+
+
+class Store(Request, frozen=True):
+    value: str
+
+
+class Stored(Reply, frozen=True):
+    pass
+
+
+class Mute(Protocol):
+    codec = MsgpackCodec(Store, Stored)
+
+    async def store(self, value):
+        print("storing", value)
+        await self.ask(self.contacts[0], Store(value), 0.1)
+
+    def receive(self, sender, request):
+        assert request.value != "poison"
+        if request.value != "answer":
+            return None
+        print("received", end="")
+        return Stored()
+
+    async def fail_after_reply(self):
+        await self.ask(self.contacts[0], Store("answer"), 30)
+        raise ClusterError("refused")
+
+    def stop(self):
+        print("stopping")
+
+
+@pytest.mark.slow
+def test_every_way_out_of_a_call_shows_the_output(capsys):
+    with Cluster(Mute, 2, 1) as cluster:
+
+        def interrupt_a_wait():
+            call = cluster.begin(0, "store", "x")
+
+            def condition(_):
+                if call.done():
+                    raise KeyboardInterrupt
+                return False
+
+            with suppress(KeyboardInterrupt):
+                cluster.wait_until(condition)
+
+        for use in (
+            lambda: cluster[0].store("x"),
+            lambda: cluster.call_many([(0, "store", ("x",))]),
+            lambda: cluster.call_many([(0, "store", ("x",))], return_errors=True),
+            lambda: cluster.begin(0, "store", "x").result(),
+            interrupt_a_wait,
+        ):
+            with suppress(RequestTimeout):
+                use()
+            assert capsys.readouterr().out == "storing x\n"
+        cluster.stop(1)
+        assert capsys.readouterr().out == "stopping\n"
+        with pytest.warns(match="Store.value"), pytest.raises(RequestTimeout):
+            cluster[0].store(42)
+
+
+@pytest.mark.slow
+def test_a_warning_that_is_an_error_waits_for_the_next_call(capsys):
+    with Cluster(Mute, 2, 1) as cluster, warnings.catch_warnings():
+        warnings.simplefilter("error")
+        with pytest.raises(RequestTimeout):
+            cluster[0].store(42)
+
+        assert capsys.readouterr().out == "storing 42\n"
+        with pytest.raises(UserWarning, match=r"Store\.value"):
+            cluster.advance(0)
+
+
+def test_a_failed_call_warns_of_a_crash_and_leaves_a_failed_step_to_the_next():
+    with Cluster(Mute, 2, carrier="virtual") as cluster:
+        cluster.run.failed_step = ValueError("no such step")
+
+        with pytest.warns(CrashWarning), pytest.raises(RequestTimeout):
+            cluster[0].store("poison")
+        with pytest.raises(ClusterError, match="no such step"):
+            cluster.advance(0)
+
+
+@pytest.mark.slow
+def test_a_quick_failure_shows_the_output_of_another_process(capsys, monkeypatch):
+    monkeypatch.setattr(hosts, "FLUSH_TIMEOUT_S", 30)
+    with Cluster(Mute, 2, 2) as cluster:
+        with pytest.raises(ClusterError, match="refused"):
+            cluster[0].fail_after_reply()
+
+        assert capsys.readouterr().out == "received"

@@ -1,0 +1,98 @@
+"""The message for a beginner's mistake says what to write instead."""
+
+import itertools
+
+import pytest
+
+from p2pkit import Cluster
+from p2pkit.core import (
+    Address,
+    ClusterError,
+    Contact,
+    LocalProtocolError,
+    MsgpackCodec,
+    Protocol,
+    Request,
+    Settings,
+    _iterators,
+)
+
+
+class Hello(Request, frozen=True):
+    origin: Address | None = None
+    path: tuple[Address, ...] = ()
+
+
+class BeginnerConfig(Settings, frozen=True):
+    fanout = 3
+
+
+class Beginner(Protocol):
+    codec = MsgpackCodec(Hello)
+    Config = BeginnerConfig
+
+    async def read_field(self):
+        return await self.ask(self.contacts[0], Hello()).value
+
+    async def read_item(self):
+        return await self.gather([self.sleep(1)])[0]
+
+    def count(self, end=None):
+        return itertools.islice(itertools.count(), end)
+
+    def grow(self):
+        return (bytes(1000 * size) for size in itertools.count())
+
+    def receive(self, sender, message):
+        pass
+
+
+@pytest.fixture
+def node():
+    with Cluster(Beginner, 2, carrier="virtual") as cluster:
+        yield cluster[0]
+
+
+def test_a_contact_in_an_address_field_is_named():
+    codec = MsgpackCodec(Hello)
+    address = "127.0.0.1", 1
+    with pytest.raises(OverflowError, match=r"Hello\.origin .*ctx\.me\.address"):
+        codec.encode(Hello(Contact(2**100, address)))
+    with pytest.warns(match=r"Hello\.path .*ctx\.me\.address"):
+        codec.encode(Hello(path=(Contact(1, address),)))
+
+
+def test_a_setting_needs_an_annotation():
+    with pytest.raises(LocalProtocolError, match="annotation: write fanout: int = 3"):
+        Cluster(Beginner, 2, fanout=2)
+    with pytest.raises(LocalProtocolError, match=r"it has none$"):
+        Cluster(Beginner, 2, fanin=2)
+
+
+def test_an_attribute_is_read_with_inspect(node):
+    with pytest.raises(AttributeError, match=r"call its inspect\(\)"):
+        _ = node.finger_table
+
+
+@pytest.mark.parametrize(
+    ("verb", "line"),
+    [
+        ("read_field", "(await self.ask(...)).value"),
+        ("read_item", "(await self.gather(...))[0]"),
+    ],
+)
+def test_an_await_needs_parentheses(node, verb, line):
+    with pytest.raises(ClusterError, match="parentheses") as raised:
+        getattr(node, verb)()
+
+    assert line in str(raised.value)
+
+
+@pytest.mark.parametrize("verb", ["count", "grow"])
+def test_an_endless_iterator_is_refused_without_a_crash(node, verb, monkeypatch):
+    monkeypatch.setattr(_iterators, "MAX_ITEMS", 1000)
+    monkeypatch.setattr(_iterators, "MAX_BYTES", 1 << 20)
+
+    with pytest.raises(LocalProtocolError, match=f"{verb} .* 1,000 items or 1 MiB"):
+        getattr(node, verb)()
+    assert node.count(1000) == tuple(range(1000))
