@@ -764,4 +764,9 @@ def progress(
         return NullProgressBar()
     from tqdm.auto import tqdm
 
+    if notebook_shell():
+        from p2pkit.cluster.telemetry.notebook_bar import HAS_WIDGETS, NotebookBar
+
+        if HAS_WIDGETS:
+            return NotebookBar(total=total, desc=what, unit=unit, leave=False)
     return tqdm(total=total, desc=what, unit=unit, leave=False)
