@@ -208,7 +208,9 @@ def _caveats(
     titles, others = uncounted(log, memberships)
     if titles:  # their note says more than that on rounds
         gaps = list(_gaps(keys - {"rounds"}, stories, timeout_s, is_timed_out))
-        return _Caveats(gaps, [uncounted_note(titles, others)], is_empty or bool(keys))
+        has_events = any(members.broadcasts.kinds for members in memberships)
+        note = uncounted_note(titles, others, has_events=has_events)
+        return _Caveats(gaps, [note], is_empty or bool(keys))
     gaps = list(_gaps(keys, stories, timeout_s, is_timed_out))
     if is_empty and not keys and any(members.may_send_later for members in memberships):
         gaps.append("Nothing was sent for these calls, unless maintenance does it.")

@@ -102,7 +102,8 @@ class Follower:
         titles, others = uncounted(log, [members])
         if titles:
             gaps = gaps - {"rounds"}  # this note says more
-            story.uncounted = uncounted_note(titles, others)
+            has_events = bool(members.broadcasts.kinds)
+            story.uncounted = uncounted_note(titles, others, has_events=has_events)
             story.is_lower_bound |= not story.messages
         notes = [*gap_notes(gaps, log.class_error), story.uncounted]
         story.notes = list(filter(None, notes))

@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING, Any
 from p2pkit.cluster.telemetry.causes import LogEntry
 from p2pkit.core import Address, Heard
 from p2pkit.core.driver import VIA_TIMER
+from p2pkit.faults import Packet
 from p2pkit.observe.epidemic import receipt_of
 from p2pkit.observe.frames import MAX_SKEW_S
 from p2pkit.scenes.packets import Carried
@@ -28,6 +29,11 @@ if TYPE_CHECKING:
     from p2pkit.cluster.control.run import ClusterRun
 
 ROUNDING_S = 1e-9
+
+UNSEEN = "not seen to arrive"
+"""The reason for a loss that no host has reported, and no fault rule explains."""
+
+_NO_RNG: Any = None  # a rule takes one, but a cut draws nothing
 
 Cause = tuple[str, int]
 """A node and its number for a receipt or a woken task. A call has no node."""
@@ -61,6 +67,7 @@ class LoggedMessage:
     receipts: list[LogEntry] = field(default_factory=list)
     losses: tuple[LogEntry, ...] = ()
     refusal: str = ""  # why its receiver rejected it
+    cut: str = ""  # the fault that stalled its stream, such as "partition"
     # The names that a capture has for its ends, unless those are the same
     claimed: str = ""  # only if no node has sent it
     addressed: str = ""  # only if it goes to such a sender
@@ -84,6 +91,13 @@ class LoggedMessage:
     def is_settled(self) -> bool:
         """Whether each copy has arrived or was reported lost."""
         return len(self.receipts) + len(self.losses) >= len(self.sent.delays_s)
+
+    @property
+    def loss(self) -> str:
+        """Why it did not arrive, if it counts as lost."""
+        if self.losses:
+            return self.losses[0].kind
+        return self.cut or UNSEEN
 
     def carried(self) -> Carried:
         """Return its ends as its headers have them, and its payload."""
@@ -238,6 +252,8 @@ class JoinedLog:
     def _on_sent(self, sent: LogEntry) -> None:
         self._count += 1
         message = LoggedMessage(sent, self._name_of(sent.peer), self._count)
+        if sent.cuts:
+            message.cut = self._cut_of(message)
         self._last_sent[sent.node] = message
         cause = cause_of(sent)
         self.sends[cause].append(message)
@@ -255,6 +271,17 @@ class JoinedLog:
         for delay_s in sent.delays_s:
             self._count += 1
             heappush(flights, (sent.at_s + delay_s, self._count, message))
+
+    def _cut_of(self, message: LoggedMessage) -> str:
+        """Return the reason for which a datagram in its place would be dropped."""
+        sent = message.sent
+        source = self._run.by_name.get(message.source)
+        target = self._run.by_name.get(message.target)
+        if source is None or target is None:
+            return ""
+        packet = Packet(source.address, target.address, 0, sent.at_s)
+        verdicts = (rule.judge(packet, _NO_RNG) for rule in sent.cuts)
+        return next((verdict.reason for verdict in verdicts if verdict), "")
 
     def _on_injected(self, message: LoggedMessage, source: Address) -> None:
         self.injections.add(cause_of(message.sent))

@@ -57,9 +57,10 @@ class Narrator:
         fate = FATES.get(role, "").format(target=story_message.target)
         if message.refusal:
             fate = f"{story_message.target} drops it ({message.refusal})"
+        elif story_message.held_by:
+            fate = f"it is held back ({story_message.held_by})"
         elif role == "lost":
-            reason = message.losses[0].kind if message.losses else "not seen to arrive"
-            fate = f"it is lost ({reason})"
+            fate = f"it is lost ({message.loss})"
         if sentence := self._own_sentence(message):
             has_fate = fate and role != "edge"
             ending = (
@@ -96,7 +97,7 @@ class Narrator:
 
     def _role_of(self, message: LoggedMessage, story_message: StoryMessage) -> str:
         story = self._built.story
-        if story_message.role == "lost":
+        if story_message.role == "lost" or story_message.held_by:
             return "lost"
         if story_message.is_answer:
             return "back"

@@ -47,6 +47,7 @@ class StoryMessage(Struct, kw_only=True, gc=False):
     is_first: bool = False  # the first forward message to arrive at its target
     leads: bool = False  # it is on the way from the call to the first finder
     loss: str = ""  # why it was lost, if that is its role; a trace does not say
+    held_by: str = ""  # the fault that has stalled its stream; it may yet arrive
     # Only in an attack
     claimed: str = ""  # the owner of its source address, if the attacker has sent it
     is_answer: bool = False  # it goes to the address that its chain of causes claimed

@@ -19,10 +19,11 @@ from p2pkit.observe.capture.encapsulation import FRAMING, PAYLOAD
 from p2pkit.protocols.registry import find_description
 from p2pkit.scenes.attack_messages import mark_attack
 from p2pkit.scenes.hops import places_of
-from p2pkit.scenes.joined_log import LoggedMessage, cause_of
+from p2pkit.scenes.joined_log import UNSEEN, LoggedMessage, cause_of
 from p2pkit.scenes.lookup_steps import match_steps
 from p2pkit.scenes.membership import Membership
 from p2pkit.scenes.packets import costs_of
+from p2pkit.scenes.result_sources import ResultSources
 from p2pkit.scenes.story import (
     DOWN,
     HEADERS,
@@ -46,8 +47,7 @@ if TYPE_CHECKING:
 STORM_RATIO = 50
 """Forwarded messages for each node reached, beyond which a call is called a storm."""
 
-_UNSEEN = "not seen to arrive"
-_NOBODY_THERE = _UNSEEN, "no listener", "no stream"
+_NOBODY_THERE = UNSEEN, "no listener", "no stream"
 """The reasons for a loss that a dead receiver explains."""
 
 
@@ -129,6 +129,8 @@ class StoryBuilder:
             story_message.part = self._part_of(message, story_message)
             if story_message.role == "lost":
                 story_message.loss = story_message.refusal or self._loss_of(message)
+            elif not message.receipts:
+                story_message.held_by = message.cut
         if not self._operation.error:
             self._trace_result()
         story.others += len(reached - self._operation.alive)  # they have joined since
@@ -229,7 +231,7 @@ class StoryBuilder:
         return "other" if is_repeat and message.receipts else "useful"
 
     def _loss_of(self, message: LoggedMessage) -> str:
-        reason = message.losses[0].kind if message.losses else _UNSEEN
+        reason = message.loss
         is_down = message.target in self._members.dead and reason in _NOBODY_THERE
         return DOWN if is_down else reason
 
@@ -291,15 +293,39 @@ class StoryBuilder:
         last = None  # the call returned on its receipt
         if self._own_ends:
             last = self._members.causes[cause_of(self._own_ends[-1])]
-        results = [self._first_sent(message) for message in self._results(last)]
-        self.story.finders = list(dict.fromkeys(message.source for message in results))
-        if last and last.sent.is_useful is None and not self.told[last].is_forward:
-            results.append(self.told[last])
-        if results:
-            ancestor = results[0]
-            while ancestor.parent:
-                ancestor = self.story.messages[ancestor.parent - 1]
-                ancestor.leads = True
+        sources = ResultSources(self._members.parents, self.told, self.story.origin)
+        starts = []
+        for result in self._results(last):
+            if (start := sources.first_sent(result)) is None:
+                return
+            starts.append(start)
+        self.story.finders = list(dict.fromkeys(start.source for start in starts))
+        route = []
+        if starts:
+            route = self._route_to_finder(starts[0])
+        elif last and last.sent.is_useful is None and not self.told[last].is_forward:
+            route = self._ancestors(last)
+        for message in route:
+            message.leads = True
+
+    def _ancestors(self, message: LoggedMessage) -> list[StoryMessage]:
+        """Return the forward messages that led to a message, earliest first."""
+        ancestors = []
+        ancestor = self.told[message]
+        while ancestor.parent:
+            ancestor = self.story.messages[ancestor.parent - 1]
+            ancestors.append(ancestor)
+        return ancestors[::-1]
+
+    def _route_to_finder(self, result: LoggedMessage) -> list[StoryMessage]:
+        """Return the way to a result's sender, without what it asked others first."""
+        route = self._ancestors(result)
+        targets = [message.target for message in route]
+        cause = self._cause_of(result)
+        has_asked = cause and not cause.is_forward and cause.source != result.target
+        if has_asked and result.source in targets:
+            return route[: targets.index(result.source) + 1]
+        return route
 
     def _results(self, last: LoggedMessage | None) -> Iterator[LoggedMessage]:
         """Yield the messages that brought the result to the caller, earliest first."""
@@ -317,15 +343,6 @@ class StoryBuilder:
             has_value = isinstance(result, bytes) and result in message.sent.what[0]
             if not self._requests or has_value or message is last:
                 yield message
-
-    def _first_sent(self, message: LoggedMessage) -> StoryMessage:
-        """Return the message with which a result began its way back."""
-        parents = self._members.parents
-        while (cause := parents[message]) and self.told[cause].role == "result":
-            if cause.target == self.story.origin:  # it led to the next request
-                break
-            message = cause
-        return self.told[message]
 
     # The cost.
 

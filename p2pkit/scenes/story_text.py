@@ -7,6 +7,7 @@ from typing import Any
 
 from msgspec import Struct
 
+from p2pkit.cluster.telemetry.standing import BUILT_IN_TITLES
 from p2pkit.core import Address, Contact, Id, brief, short
 from p2pkit.protocols.wording import counted, listed
 from p2pkit.scenes.story import DOWN, USEFUL, Story
@@ -90,13 +91,23 @@ def gap_notes(gaps: Collection[str], class_error: str = "") -> list[str]:
     return notes
 
 
-def uncounted_note(titles: Collection[str], others: int) -> str:
-    """Return the line on timers and tasks that may send for a call unnoticed."""
-    return (
+def uncounted_note(
+    titles: Collection[str], others: int, *, has_events: bool = False
+) -> str:
+    """Return the line on timers and tasks that may send for a call unnoticed.
+
+    `has_events` says that the class already reports who has learned a rumor.
+    """
+    note = (
         f"Not counted: messages of {some_names(sorted(titles))} "
-        f"({counted(others, 'other message')} seen meanwhile); "
-        "to count them, use p2pkit.core.working_for."
+        f"({counted(others, 'other message')} seen meanwhile)"
     )
+    if BUILT_IN_TITLES.issuperset(titles):
+        return f"{note}."
+    remedy = "use both working_for and as_queue_worker"
+    if not has_events:
+        remedy = f"emit a Heard event when a node starts or learns a rumor, or {remedy}"
+    return f"{note}; to count them, {remedy} (see p2pkit.core)."
 
 
 def sentence_of(story: Story, outcome: str = "", gaps: Collection[str] = ()) -> str:
@@ -116,6 +127,7 @@ def sentence_of(story: Story, outcome: str = "", gaps: Collection[str] = ()) -> 
     clauses = [
         f"{subject} {_reach(story, until)}{until}",
         *_fates(story),
+        _held_back(story),
         paused_text(story.held),
         _spread(story),
         _ending(story),
@@ -142,6 +154,17 @@ def paused_text(held: Mapping[str, int]) -> str:
     if count := sum(held.values()):
         clause += f" and {'holds' if is_single else 'hold'} {counted(count, 'message')}"
     return clause
+
+
+def _held_back(story: Story) -> str:
+    """Return how many messages wait on streams that a fault has stalled."""
+    faults = [message.held_by for message in story.messages if message.held_by]
+    if not faults:
+        return ""
+    whole = counted(len(story.messages), "message")
+    verb = "is" if len(faults) == 1 else "are"
+    reasons = ", ".join(sorted({LOSSES.get(fault, fault) for fault in faults}))
+    return f"{len(faults):,} of {whole} {verb} held back ({reasons})"
 
 
 def _spread(story: Story) -> str:

@@ -21,6 +21,7 @@ from p2pkit.cluster.telemetry.reporter import read_look
 from p2pkit.cluster.telemetry.standing import Standing, StandingWork
 from p2pkit.core import Address, Crashed, Node, NodeState, Record, Reply, Tap
 from p2pkit.core.driver import VIA_TIMER, NodeTimer
+from p2pkit.faults import Isolate, OneWayCut, Partition, Rule
 from p2pkit.protocols.registry import find_description
 
 if TYPE_CHECKING:
@@ -48,6 +49,9 @@ MAX_PAYLOAD_BYTES = 1500
 
 LOSSES_IN_FLIGHT = ("dropped by hand", "no listener")
 """Reasons for a loss that need not concern the message that was just sent."""
+
+CUTS = Partition, OneWayCut, Isolate
+"""The fault rules that stall a stream, for which no driver reports a loss."""
 
 Way = Literal[
     "sent",
@@ -88,6 +92,8 @@ class LogEntry(Struct, gc=False):
     # Only if its sender is not a node: its source address, and its whole payload
     claimed: Address | None = None
     payload: bytes = b""
+    # Only on a stream: the `CUTS` in force. Its host may not know the peer's node.
+    cuts: tuple[Rule, ...] = ()
 
 
 Work = Literal["a timer", "a running method", "a connection attempt"]
@@ -218,6 +224,8 @@ class CauseLog:
             entry.is_stream = node.is_on_stream
             if entry.is_stream and (stream := node._open_streams().get(to)):
                 entry.client = stream._client
+                rules = self._driver.faults.rules
+                entry.cuts = tuple(rule for rule in rules if type(rule) in CUTS)
             entry.delays_s = (self._driver.faults.fixed_delay_s or 0.0,)
             entry.is_reply = isinstance(message, Reply)
             entry.is_useful = is_useful

@@ -20,10 +20,14 @@ _SEAT = "p2pkit.cluster.room.seat"
 """Its timers are those of a guest, whose laptop says which of them count."""
 
 _GUEST = "a guest's timer or method"
-_TIMER = "a timer", "the timer {}"
+_UNNAMED = "a timer"  # a lambda; every task has a name
+_TIMER = "a built-in timer", "the timer {}"
 _TASK = "a background method", "the background method {}"
 _CALL = "another call", "another call ({})"
-"""What a sentence calls each kind of work, without its name and with it."""
+"""What a sentence calls each kind of work: p2pkit's own, and the user's."""
+
+BUILT_IN_TITLES = frozenset(built_in for built_in, _ in (_TIMER, _TASK, _CALL))
+"""The titles of work whose code the user cannot change."""
 
 
 class Standing(NamedTuple):
@@ -124,6 +128,7 @@ def _title(
     for stated in maintenance_of(kind):
         if stated == method or f"{module}.".startswith(f"{stated}."):
             return ""
-    unnamed, named = words
-    is_users = method.isidentifier() and not module.startswith("p2pkit.")
-    return named.format(method) if is_users else unnamed
+    built_in, named = words
+    if module.startswith("p2pkit."):
+        return built_in
+    return named.format(method) if method.isidentifier() else _UNNAMED

@@ -107,14 +107,14 @@ def route_of(story: Story, nodes: int = 0) -> Route:
         story.forward, key=lambda sent: (not sent.leads, not sent.is_first)
     ):
         links.setdefault(
-            (message.source, message.target, message.role == "lost"), message
+            (message.source, message.target, _drawn_role(message) == "lost"), message
         )
     chosen = list(links.values())
     if len(chosen) > MAX_REPEATS:
         chosen = [
             sent
             for sent in chosen
-            if sent.leads or sent.role not in ("wasted", "other")
+            if sent.leads or _drawn_role(sent) not in ("wasted", "other")
         ]
     chosen = sorted(chosen[:MAX_LINES], key=lambda message: message.number)
     is_numbered = len(chosen) <= MAX_NUMBERED
@@ -139,13 +139,17 @@ def route_of(story: Story, nodes: int = 0) -> Route:
     return Route(arrows, fills | ends, list(ends), named, legend, note, outsider)
 
 
+def _drawn_role(message: StoryMessage) -> Role:
+    """Return a message's role; one that is held back looks lost until it arrives."""
+    return "lost" if message.held_by else message.role
+
+
 def _arrow(message: StoryMessage, is_numbered: bool) -> Arrow:
-    has_label = (is_numbered or message.leads) and message.role != "lost"
+    role = _drawn_role(message)
+    has_label = (is_numbered or message.leads) and role != "lost"
     label = str(message.hop) if has_label else ""
     ends = message.source, message.target
-    return Arrow(
-        *ends, message.role, message.number, label, message.leads, message.at_s
-    )
+    return Arrow(*ends, role, message.number, label, message.leads, message.at_s)
 
 
 def _with_result_in_front(arrows: list[Arrow]) -> list[Arrow]:
@@ -171,7 +175,9 @@ def _legend(story: Story) -> Iterator[Swatch]:
         failed = (sent for sent in story.forward if sent.role == "lost")
         fates = {"dropped" if sent.refusal else "lost" for sent in failed}
         meanings["lost"] = " or ".join(sorted(fates))
-    roles = {message.role for message in story.forward}
+    if any(message.held_by for message in story.forward):
+        meanings["lost"] = f"held back or {meanings['lost'] or 'lost'}"
+    roles = set(map(_drawn_role, story.forward))
     for role, meaning in meanings.items():
         if role in roles:
             yield Swatch(

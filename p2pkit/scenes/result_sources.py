@@ -1,0 +1,64 @@
+"""Traces a result back to the node that supplied it.
+
+The chain of causes is not enough: a relay that waits for several replies answers on
+the last of them, whichever held the result.
+"""
+
+from collections import defaultdict
+from collections.abc import Mapping
+
+from p2pkit.scenes.hops import Parents
+from p2pkit.scenes.joined_log import LoggedMessage
+from p2pkit.scenes.story import StoryMessage
+
+
+class ResultSources:
+    """The ways on which results came back to `origin`; `told` has each role."""
+
+    def __init__(
+        self, parents: Parents, told: Mapping[LoggedMessage, StoryMessage], origin: str
+    ) -> None:
+        self._parents = parents
+        self._told = told
+        self._origin = origin
+        results = [
+            message
+            for message in told
+            if message.sent.is_useful and not told[message].is_forward
+        ]
+        passed_on = {parents[result] for result in results}
+        self._gathered = defaultdict[str, list[LoggedMessage]](list)
+        for result in results:
+            if result.receipts and result not in passed_on:
+                self._gathered[result.target].append(result)
+
+    def first_sent(self, result: LoggedMessage) -> LoggedMessage | None:
+        """Return the message with which a result began its way back.
+
+        Return None if a relay may have made it from several results.
+        """
+        while inputs := self._inputs_of(result):
+            if len(inputs) > 1:
+                return None
+            result = inputs[0]
+        return result
+
+    def _inputs_of(self, result: LoggedMessage) -> list[LoggedMessage]:
+        """Return the results that the sender of this one had yet to pass on."""
+        if result.source == self._origin:  # they led to the next request
+            return []
+        inputs = [
+            gathered
+            for gathered in self._gathered[result.source]
+            if _arrived_before(gathered, result)
+        ]
+        if cause := self._parents[result]:
+            is_unchanged = cause.sent.what == result.sent.what
+            inputs = [cause] if is_unchanged else [*inputs, cause]
+        return [message for message in inputs if self._told[message].role == "result"]
+
+
+def _arrived_before(incoming: LoggedMessage, outgoing: LoggedMessage) -> bool:
+    # Within one tick of the clock, the numbers of a node's causes give the order.
+    receipt = incoming.receipts[0]
+    return (receipt.at_s, receipt.cause) <= (outgoing.sent.at_s, outgoing.sent.cause)

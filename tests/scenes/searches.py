@@ -1,0 +1,98 @@
+"""Searches of several shapes, whose answers name their holder and count their hops."""
+
+import random
+import re
+
+from p2pkit.core import MsgpackCodec, Protocol, Reply, Request, topologies
+from p2pkit.core.description import Description
+from p2pkit.faults import Constant, LogNormal
+from tests.scenes.stories import final_report, watched
+
+
+class Query(Request, frozen=True):
+    hops: int
+
+
+class Answer(Reply, frozen=True):
+    hits: list[tuple[str, int]]
+
+
+class AtOnce(Protocol):
+    """Asks all neighbors at once, and passes on all their hits."""
+
+    codec = MsgpackCodec(Query, Answer)
+    description = Description(useful=lambda message: getattr(message, "hits", False))
+    holder = ""
+    has_seen = False
+
+    def share(self, holder):
+        self.holder = holder
+
+    async def search(self):
+        self.has_seen = True
+        return (await self._forward(None, 1)).hits
+
+    def receive(self, sender, query):
+        if self.has_seen:
+            return Answer([])
+        self.has_seen = True
+        if self.holder:
+            return self._hit(sender, query.hops)
+        return self._forward(sender, query.hops + 1)
+
+    def _hit(self, sender, hops):
+        return Answer([(self.holder, hops)])
+
+    async def _forward(self, sender, hops):
+        peers = [peer for peer in self.contacts if peer != sender]
+        answers = await self.gather([self.ask(peer, Query(hops)) for peer in peers])
+        return Answer([hit for answer in answers for hit in answer.hits])
+
+
+class Exhaustive(AtOnce):
+    """A holder also asks its neighbors, and adds its own hit to theirs."""
+
+    async def _hit(self, sender, hops):
+        answer = await self._forward(sender, hops + 1)
+        return Answer([(self.holder, hops), *answer.hits])
+
+
+class Lingering(AtOnce):
+    """A relay answers from a timer."""
+
+    async def _forward(self, sender, hops):
+        answer = await super()._forward(sender, hops)
+        await self.sleep(0.002)
+        return answer
+
+
+class InTurn(AtOnce):
+    """Asks one neighbor after the other, until the first hit."""
+
+    async def _forward(self, sender, hops):
+        for peer in self.contacts:
+            if peer != sender and (answer := await self.ask(peer, Query(hops))).hits:
+                return Answer(answer.hits)
+        return Answer([])
+
+
+def judge(seed, **options):
+    """Search a random graph; return "right", "no source", or a wrong sentence."""
+    rng = random.Random(seed)
+    kind = rng.choice([AtOnce, Exhaustive, Lingering, InTurn])
+    nodes = rng.choice([12, 16, 24])
+    graph = topologies.regular(nodes, degree=3, seed=seed)
+    with watched(kind, nodes, topology=graph, **options) as cluster:
+        cluster.link(latency=rng.choice([Constant(0.001), LogNormal(0.001, 0.5)]))
+        for index in rng.sample(range(1, nodes), rng.choice([1, 1, 2])):
+            cluster[index].share(cluster[index].name)
+        hops_by_holder = dict(cluster[0].search())
+        story = final_report(cluster).story
+    route = [message.target for message in story.messages if message.leads]
+    if not (named := re.search(r"from (n\d+) \(hop (\d+)\)", story.sentence)):
+        return story.sentence if route else "no source"
+    are_holders = set(story.finders) <= hops_by_holder.keys()
+    # Requests that follow each other count as hops, so InTurn's can be more.
+    is_hop_right = kind is InTurn or hops_by_holder.get(named[1]) == int(named[2])
+    is_right = are_holders and is_hop_right and route[-1] == named[1]
+    return "right" if is_right else story.sentence
