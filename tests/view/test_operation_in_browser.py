@@ -189,3 +189,14 @@ def test_a_call_on_sockets_is_drawn_and_can_be_handled_after_close(visitor):
         tab.wait_for_selector(".p2p-figure", state="hidden")
         visitor.wait_for(".p2p-caption", "16 nodes")
         assert visitor.errors == []
+
+
+def test_a_silent_call_is_told_in_a_page_that_opens_after_it(visitor):
+    with (
+        Cluster(Flooding, 6, carrier="virtual").wait_ready() as cluster,
+        watch(cluster, where="browser", show=False) as view,
+    ):
+        cluster[2].share("song")
+        assert "sent no message" in repr(view.still())
+        visitor.open(view.url)
+        visitor.wait_for(".p2p-status", "n02's share sent no message")

@@ -52,6 +52,10 @@ MIN_LOOP_SHARE = 0.7
 """Minimum fraction of nodes linked to the next by name for the ``loop`` layout. A
 small-world graph keeps most of these links; a random graph has hardly any."""
 
+MIN_MESH_SHARE = 0.75
+"""Minimum fraction of all pairs that are linked in a full mesh. Dead nodes have no
+links to each other, and a ring of four has two thirds."""
+
 
 def places(graph: Overlay, layout: str | Mapping[str, Position] | None) -> Positions:
     """Return the position of each node.
@@ -101,6 +105,15 @@ def choose_layout(graph: Overlay) -> str:
     names = _natural_sort(links)
     linked = sum(links.has_edge(a, b) for a, b in pairwise([*names, names[0]]))
     return "loop" if linked >= MIN_LOOP_SHARE * len(names) else "force"
+
+
+def is_mesh_on_loop(graph: Overlay, layout: str | None) -> bool:
+    """Return whether a ``loop`` shows a full mesh, which has a ring in any order."""
+    if layout != "loop":
+        return False
+    links = {frozenset(pair) for pair in graph.edges()}
+    pairs = len(graph) * (len(graph) - 1) / 2
+    return len(links) >= MIN_MESH_SHARE * pairs
 
 
 def default_layout(cluster: Any, described: str | None) -> str | Positions | None:
@@ -405,6 +418,7 @@ class Layouter:
     ) -> None:
         self.places: Positions = {}
         self.layout: str | None = None
+        self.is_mesh = False  # see `is_mesh_on_loop`
         self.ids: dict[str, float] = {}  # places in the id space, from the looks
         self._pinned = layout if isinstance(layout, Mapping) else {}
         self._requested = None if isinstance(layout, Mapping) else layout_name(layout)
@@ -539,6 +553,7 @@ class Layouter:
             if self.is_free and name == "force":
                 self.places = evened_out(self.places)
             self.layout = name if self._requested or graph.edges else None
+        self.is_mesh = is_mesh_on_loop(graph, self.layout)
         self._last_layout_size = len(graph)
         return {
             name: position

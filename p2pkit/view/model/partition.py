@@ -38,9 +38,10 @@ GAP_WIDTH = 0.4
 GAP_BETWEEN_LARGE_NODES = 0.7
 
 
-def has_free_positions(layout: str | None, *, is_default: bool) -> bool:
+def has_free_positions(layout: str | None, *, is_default: bool, is_mesh: bool) -> bool:
     """Return whether the positions of a layout mean nothing, so that sides may move."""
-    return layout in ("force", "tree", "radial") or (is_default and layout == "circle")
+    is_plain_circle = layout == "circle" or is_mesh
+    return layout in ("force", "tree", "radial") or (is_default and is_plain_circle)
 
 
 def sides_of(names: Collection[str], notes: Iterable[Note]) -> list[list[str]]:

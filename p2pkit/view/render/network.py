@@ -203,7 +203,7 @@ def _edges(picture: Picture, hidden: Sequence[Line] = ()) -> list[dict[str, Any]
     faint = _translucent(EDGE_COLOR, opacity)
     usual = {"width": 2} if is_sparse(*size) else {}
     cut = {"color": _translucent(CUT_COLOR, 1.5 * opacity), "dashes": True}
-    cut = {"hidden": True} if picture.has_islands else cut
+    cut = {"hidden": True, "physics": False} if picture.has_islands else cut
     edges = []
     for a, b in picture.links:
         color = ATTACKER_COLOR if (min(a, b), max(a, b)) in poisoned else faint
@@ -221,6 +221,8 @@ def _edges(picture: Picture, hidden: Sequence[Line] = ()) -> list[dict[str, Any]
             edge |= _ending_after(line.reach * length)
         if line.number in hidden_numbers:
             edge["hidden"] = True
+        if picture.has_islands and picture.is_cut(line.source, line.target):
+            edge["physics"] = False
         edges.append(edge)
     return edges
 

@@ -27,7 +27,13 @@ from p2pkit.scenes import steps
 from p2pkit.scenes.path_story import story_of_path
 from p2pkit.scenes.story import Story
 from p2pkit.view.browser import write_page
-from p2pkit.view.model.layout import Layouter, Position, default_layout, overlay_of
+from p2pkit.view.model.layout import (
+    Layouter,
+    Position,
+    default_layout,
+    is_mesh_on_loop,
+    overlay_of,
+)
 from p2pkit.view.model.partition import has_free_positions, sides_of, with_sides
 from p2pkit.view.model.picture import (
     ColorBy,
@@ -183,7 +189,10 @@ def _draw(
     drawn = _with_meters(drawn, overlay)
     if call and call.story.forward:
         drawn = with_route(drawn, route_of(call.story, len(graph)))
-    may_split |= has_free_positions(drawn.layout, is_default=is_default)
+    is_mesh = is_mesh_on_loop(graph, drawn.layout)
+    may_split |= has_free_positions(
+        drawn.layout, is_default=is_default, is_mesh=is_mesh
+    )
     shown = Still(with_sides(drawn, _notes_of(overlay), may_move=may_split))
     if call is None:
         return shown

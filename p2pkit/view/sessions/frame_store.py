@@ -63,8 +63,12 @@ class FrameStore:
     def may_split(self) -> bool:
         """Whether the sides of a partition may leave their places in the layout."""
         has_left_row = self._resting is not None
-        is_default = self._is_free
-        return has_left_row or has_free_positions(self.layout, is_default=is_default)
+        layout = self.layout
+        if layout is None and self._layouter.is_free:
+            layout = "circle"  # no links are known, as in a very large mesh
+        return has_left_row or has_free_positions(
+            layout, is_default=self._is_free, is_mesh=self._layouter.is_mesh
+        )
 
     @property
     def layout(self) -> str | None:

@@ -34,7 +34,7 @@ COLORS: dict[str, Any] = {
 }
 """The live view's palette, shared with all other pictures."""
 
-MARK_FIELDS = ("kind", "source", "target", "label", "at_s", "took_s", "ok")
+MARK_FIELDS = ("kind", "source", "target", "label", "at_s", "took_s", "ok", "is_stream")
 """The fields of a message or event marker sent to a view; content loads on click."""
 
 

@@ -140,7 +140,7 @@ class Pulses extends Layer {
       if (!ends) continue;
       const look = this.looks.message(mark.label);
       if (!byType.has(look)) byType.set(look, []);
-      const last = mark.ok ? Infinity : lostAt(this.view, mark) ?? LOST_AT;
+      const last = lostAt(this.view, mark) ?? (mark.ok ? Infinity : LOST_AT);
       byType.get(look).push([mark, shortened(ends, this.radius(mark.source), this.radius(mark.target)), Math.min(share, last), share >= last]);
     }
     for (const [{ color, shape, isOther }, some] of [...byType].sort(([a], [b]) => b.isOther - a.isOther)) {

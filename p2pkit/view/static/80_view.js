@@ -77,7 +77,10 @@ class View {
     Object.assign(this.settings, message.settings);
     this.say("");
     this.onPlay(message.play);
-    if (this.stage) return this.resume();
+    if (this.stage) {
+      this.saySilentCall();
+      return this.resume();
+    }
     this.building ??= loadVis(LIBRARY).then((vis) => this.stage || this.build(vis), (error) => this.say(`The drawing could not be loaded: ${error}`));
   }
 
@@ -159,9 +162,13 @@ class View {
     if ("flights" in changes || "now_s" in changes) this.pulses.setFlights(this.about);
     if (changes.since) this.player?.rest(); // a step shows the past, which would hide the news
     if ("silent" in changes && wasSilent && this.said === wasSilent) this.say("");
-    if (changes.silent && !this.player?.cost) this.say(changes.silent); // else it follows the sentence
+    if (changes.silent) this.saySilentCall();
     if ("is_running" in changes || "since" in changes || "silent" in changes) this.chrome();
     this.wake();
+  }
+
+  saySilentCall() {
+    if (this.about.silent && !this.player.cost) this.say(this.about.silent); // else it follows the sentence
   }
 
   onEnded({ text }) {

@@ -36,6 +36,7 @@ Object.assign(View.prototype, {
     this.resume();
     this.say(this.said ?? "");
     this.player.play(this.played);
+    if (!this.said) this.saySilentCall();
     this.guide?.update();
     if (this.about.autoplay && this.film.frames.length && !matchMedia("(prefers-reduced-motion: reduce)").matches) this.timeline.loop();
     if (this.refocus) this.root.querySelector(`[aria-label="${this.refocus}"]`)?.focus();

@@ -5,7 +5,8 @@ from math import hypot
 import pytest
 
 from p2pkit import Cluster, watch
-from p2pkit.core import topologies
+from p2pkit.core import Message, MsgpackCodec, Protocol, topologies
+from p2pkit.protocols import Gnutella
 from p2pkit.textbook import Chord, Flooding, Kademlia, RandomWalk, Rumor
 from p2pkit.view import still
 
@@ -13,6 +14,17 @@ pytestmark = pytest.mark.slow
 
 HUBS = topologies.barabasi_albert(24, 2, seed=3)
 EVEN, ODD = range(0, 24, 2), range(1, 24, 2)
+
+
+class Hello(Message, frozen=True):
+    pass
+
+
+class Undescribed(Protocol):
+    codec = MsgpackCodec(Hello)
+
+    def receive(self, sender, message):
+        pass
 
 
 def start(protocol, topology=None, nodes=24):
@@ -33,7 +45,8 @@ def spans(picture, groups):
 
 @pytest.mark.parametrize("where", ["still", "browser"])
 @pytest.mark.parametrize(
-    ("protocol", "topology"), [(Flooding, HUBS), (Rumor, None), (Kademlia, None)]
+    ("protocol", "topology"),
+    [(Flooding, HUBS), (Rumor, None), (Kademlia, None), (Undescribed, None)],
 )
 def test_sides_become_islands_until_the_partition_heals(protocol, topology, where):
     cluster = start(protocol, topology)
@@ -52,6 +65,14 @@ def test_sides_become_islands_until_the_partition_heals(protocol, topology, wher
     crossing = [x for x in edges if int(x["from"][1:]) % 2 != int(x["to"][1:]) % 2]
     assert crossing
     assert [edge for edge in edges if edge.get("hidden")] == crossing
+    assert [edge for edge in edges if edge.get("physics") is False] == crossing
+
+
+def test_a_mesh_that_is_too_large_for_its_links_has_islands_too():
+    cluster = start(Undescribed, nodes=102)
+    with cluster, watch(cluster, where="browser", show=False) as view:
+        cluster.partition([range(51), range(51, 102)])
+        assert view.still().picture.has_islands
 
 
 def test_a_node_on_neither_side_stands_between_the_islands():
@@ -71,6 +92,8 @@ def test_a_node_on_neither_side_stands_between_the_islands():
         (RandomWalk, topologies.grid(4, 6), None),
         (Rumor, topologies.ring(24), None),
         (Rumor, None, "circle"),
+        (Undescribed, topologies.ring(24), None),
+        (Undescribed, None, "loop"),
     ],
 )
 def test_rings_and_grids_stay_and_mark_cut_links(protocol, topology, layout, where):
@@ -87,8 +110,9 @@ def test_rings_and_grids_stay_and_mark_cut_links(protocol, topology, layout, whe
     assert "cut link" in split.svg()
 
 
-def test_lost_messages_end_in_the_gap():
-    with start(Flooding, HUBS) as cluster, watch(cluster, where="still") as view:
+@pytest.mark.parametrize(("protocol", "topology"), [(Flooding, HUBS), (Gnutella, None)])
+def test_lost_and_held_messages_end_in_the_gap(protocol, topology):
+    with start(protocol, topology) as cluster, watch(cluster, where="still") as view:
         cluster.partition([EVEN, ODD])
         cluster[0].search("song")
         picture = view.still()
@@ -97,6 +121,8 @@ def test_lost_messages_end_in_the_gap():
     where = places(picture)
     lost = [line for line in picture.picture.path if line.dashed]
     assert lost
+    path = picture.picture.path
+    assert lost == [line for line in path if picture.picture.is_cut(*line[:2])]
     for line in lost:
         begin, end = where[line.source][0], where[line.target][0]
         assert left < begin + line.reach * (end - begin) < right

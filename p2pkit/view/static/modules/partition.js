@@ -87,8 +87,9 @@ export function shoresOf(islands, sides) {
 }
 
 // The share of its way after which a lost message ends; undefined if no partition stopped it.
-export function lostAt({ scene, sides, shores, places }, { source, target, ok, at_s }) {
-  if (ok || !isCut(sides, source, target)) return undefined;
+export function lostAt({ scene, sides, shores, places }, { source, target, ok, at_s, took_s, is_stream }) {
+  const mayBeHeld = is_stream && !took_s; // on sockets, a mark is made when its message is sent
+  if ((ok && !mayBeHeld) || !isCut(sides, source, target)) return undefined;
   if (!scene.faults().some((fault) => fault.at_s <= at_s && separates(fault, source, target))) return undefined;
   if (!shores || !places[source] || !places[target]) return 0.5;
   const [start] = places[source], [end] = places[target];
