@@ -355,6 +355,7 @@ def _check_later_probes(prober: type[Any], case: Case) -> Finding:
     answers = [False, True, False, True, False]
     helped = []
     silent = []
+    ping = None
     for is_answered in answers:
         if (ping := harness.probe()) is None:
             break
