@@ -19,6 +19,7 @@ from p2pkit.cluster.injection.schedule import has_pending_steps
 from p2pkit.cluster.options import require_seconds
 from p2pkit.cluster.packets.capture import empty_packets
 from p2pkit.core import CaptureError, validate
+from p2pkit.core._guests import refuse_guest
 from p2pkit.observe.capture.packets import Packets, reserved
 from p2pkit.protocols.wording import counted, listed
 from p2pkit.scenes.attack import Attack, attack_of
@@ -135,6 +136,7 @@ def measure_cost(
         As `Cluster.capture` does; also if blocks are nested, or make no call or more
         than 100.
     """
+    refuse_guest(cluster, TypeError)
     validate(hasattr(type(cluster), "capture"), "give a Cluster", cluster, TypeError)
     timeout_s = require_seconds("timeout_s", timeout_s)
     capture = cluster.capture(source=source)
