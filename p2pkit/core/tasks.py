@@ -133,14 +133,11 @@ class AsyncCall(Operation[T]):
     def advice(self, attribute: str = "") -> str:
         """Return what to write, if this call is mistaken for its result."""
         place = f" ({self.site})" if self.site else ""
-        mistake = f"that is the call of {self.verb}{place}, not its result"
+        advice = f"that is the call of {self.verb}{place}, not its result; {USE_AWAIT}"
         if attribute and self.site and self.site.use == INSPECTED:
-            return f"{mistake}; {USE_AWAIT}. {self._parentheses()}.{attribute}"
-        return f"{mistake}; {USE_AWAIT}"
-
-    def _parentheses(self) -> str:
-        example = f"(await self.{self.verb}(...))"
-        return f"To use a part of the result, await needs parentheses: {example}"
+            example = f"(await self.{self.verb}(...)).{attribute}"
+            return f"{advice}. To read an attribute, await needs parentheses: {example}"
+        return advice
 
     def _end_canceled(self) -> None:
         self.fail(Canceled(f"{self.verb} was canceled"))
@@ -166,8 +163,7 @@ class AsyncCall(Operation[T]):
         return True
 
     def __getitem__(self, _: object) -> NoReturn:  # also for loops and unpacking
-        reason = f"{self._misuse('is not its result')}. {self._parentheses()}[0]"
-        raise TypeError(reason)
+        raise TypeError(self._misuse("is not its result"))
 
     def __reduce__(self) -> NoReturn:
         raise TypeError(self._misuse("is not its result"))

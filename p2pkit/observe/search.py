@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 import networkx as nx
 
 from p2pkit.core import Counters, Finished, Record
+from p2pkit.core._guests import refuse_guest
 from p2pkit.core.trace import check_kinds, kept
 from p2pkit.core.trace_losses import RECEIPTS
 from p2pkit.observe.epidemic import receipt_of, receipts
@@ -161,6 +162,7 @@ def measure(cluster: Any, asker: int, text: str, **how: Any) -> Outcome:
     `asker` searches for `text`; `**how` is passed to its method, such as
     ``rule="ring"`` or ``want=1``.
     """
+    refuse_guest(cluster, TypeError)
     node = cluster[asker]
     before = cluster.snapshot().totals()
     earlier = cluster.trace.let_go + len(cluster.trace)

@@ -34,8 +34,9 @@ class Beginner(Protocol):
     async def read_field(self):
         return await self.ask(self.contacts[0], Hello()).value
 
-    async def read_item(self):
-        return await self.gather([self.sleep(1)])[0]
+    async def loop_without_await(self):
+        for _ in self.gather([self.sleep(1)]):
+            pass
 
     def count(self, end=None):
         return itertools.islice(itertools.count(), end)
@@ -74,18 +75,18 @@ def test_an_attribute_is_read_with_inspect(node):
         _ = node.finger_table
 
 
-@pytest.mark.parametrize(
-    ("verb", "line"),
-    [
-        ("read_field", "(await self.ask(...)).value"),
-        ("read_item", "(await self.gather(...))[0]"),
-    ],
-)
-def test_an_await_needs_parentheses(node, verb, line):
+def test_an_await_needs_parentheses(node):
     with pytest.raises(ClusterError, match="parentheses") as raised:
-        getattr(node, verb)()
+        node.read_field()
 
-    assert line in str(raised.value)
+    assert "(await self.ask(...)).value" in str(raised.value)
+
+
+def test_a_loop_needs_only_the_await(node):
+    with pytest.raises(ClusterError, match="put await before") as raised:
+        node.loop_without_await()
+
+    assert "parentheses" not in str(raised.value)
 
 
 @pytest.mark.parametrize("verb", ["count", "grow"])

@@ -64,7 +64,7 @@ SUSPENDED_COMMANDS = frozenset({"count", "tap", "tap_remotely", "untap"})
 
 MAX_STDOUT_CHARS = 65_536
 """Maximum characters that a host's nodes may print per batch of records."""
-MAX_PROMPT_CHARS = 2_000
+MAX_PROMPT_CHARS = 500
 """Characters per batch whose lines are sent at once. The call that caused them may end
 in another process, or never, and its caller should still see them."""
 MAX_RECORDS = 20_000

@@ -19,11 +19,11 @@ COMMAND_TIMEOUT_S = 30.0
 STUCK_GRACE_S = COMMAND_TIMEOUT_S
 """How long a stuck node may take before its state is given up: it may only be slow."""
 
-FLUSH_TIMEOUT_S = 0.25
+FLUSH_TIMEOUT_S = 0.02
 """How long an error waits for the output of a host that is busy."""
 
-FLUSH_PAUSE_S = 0.05
-"""Minimum time between two such waits, so that a loop of failing calls stays fast."""
+MAX_FLUSH_SHARE = 0.05
+"""The share of its time that a loop of failing calls may spend in such waits."""
 
 
 def timeout_error(carrier: HostRunner, what: str, advice: str) -> RequestTimeout:
@@ -67,12 +67,14 @@ class Hosts:
     def flush_output(self) -> None:
         """Wait briefly for what the hosts have printed but not yet delivered."""
         carrier = self.carrier
-        if carrier.now() < self._next_flush_s or carrier.stuck_nodes():
+        began_s = carrier.now()
+        if began_s < self._next_flush_s or carrier.stuck_nodes():
             return
         with suppress(ClusterError):  # it is closed, or the caller must not block
             replies = [carrier.begin(host, "flush") for host in self.responsive()]
             carrier.wait(replies, FLUSH_TIMEOUT_S)
-        self._next_flush_s = carrier.now() + FLUSH_PAUSE_S
+        waited_s = carrier.now() - began_s
+        self._next_flush_s = began_s + waited_s / MAX_FLUSH_SHARE
 
     def stays_stuck(self, nodes: list[NodeRecord]) -> bool:
         """Return whether one of the nodes blocks its host beyond a grace period."""

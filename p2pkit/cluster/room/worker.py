@@ -121,8 +121,8 @@ class Worker:
         is_late = now_s - self._heard_s > frames.SILENT_HEARTBEATS * frames.HEARTBEAT_S
         self._heard_s = now_s
         # Inputs that a gap has held up may end a call before the news of the gap comes.
-        if is_late and not self.is_away:
-            self.calls_in_gap.update(self.own_calls)
+        if is_late:
+            self.calls_in_gap |= self._begun
         self._inputs.put(frame)
 
     def report(self) -> NodeReading | None:
@@ -221,7 +221,6 @@ class Worker:
         return answer
 
     def _on_gap(self) -> None:
-        self.calls_in_gap -= set(self.own_calls) - self._begun  # they begin afterwards
         self.calls_in_gap |= self._begun
         if self._grace is not None:
             self._grace.cancel()

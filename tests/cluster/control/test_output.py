@@ -113,3 +113,30 @@ def test_a_quick_failure_shows_the_output_of_another_process(capsys, monkeypatch
             cluster[0].fail_after_reply()
 
         assert capsys.readouterr().out == "received"
+
+
+class BusyHosts:
+    """A carrier whose hosts never reply in time."""
+
+    now_s = 0.0
+
+    def now(self):
+        return self.now_s
+
+    def stuck_nodes(self):
+        return []
+
+    def wait(self, replies, timeout_s):
+        self.now_s += timeout_s
+
+
+def test_a_busy_host_hardly_slows_a_loop_of_failing_calls():
+    carrier = BusyHosts()
+    busy = hosts.Hosts(carrier, [], None, None)
+    busy.responsive = list
+
+    for _ in range(1000):
+        carrier.now_s += 0.001
+        busy.flush_output()
+
+    assert 1.01 < carrier.now_s < 1.1

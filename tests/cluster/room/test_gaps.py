@@ -9,7 +9,7 @@ import pytest
 from IPython.core.interactiveshell import InteractiveShell
 from traitlets.config import Config
 
-from p2pkit import Guest, Room, check, space_time, still, textbook, watch
+from p2pkit import Guest, Room, check, measure_cost, space_time, still, textbook, watch
 from p2pkit.cluster.room import client, frames, server, worker
 from p2pkit.core import (
     ClusterError,
@@ -20,6 +20,7 @@ from p2pkit.core import (
     RequestTimeout,
     format_address,
 )
+from p2pkit.observe import search
 from tests.cluster.room.hall import NAMES, hall_of
 from tests.cluster.room.relay import Relay
 
@@ -266,6 +267,26 @@ def test_only_a_call_that_a_gap_has_met_gives_a_warning(hall, link, ada, caplog)
     assert "Ada is away" in str(lecturers.exception())
 
 
+def test_a_call_that_late_inputs_end_gives_a_warning(hall, ada, caplog, monkeypatch):
+    with ThreadPoolExecutor() as pool:
+        hers = pool.submit(ada.wait_for_note, "go")
+        hall.until(lambda: "waiting" in ada.read())
+        monkeypatch.setattr(frames, "HEARTBEAT_S", -1)  # every input is now late
+
+        hall.room["Ada"].keep("go")
+
+        hers.result()
+    assert "wait_for_note was under way" in caplog.text
+
+
+def test_a_call_that_begins_after_a_silence_gives_no_warning(ada, caplog):
+    ada._worker._heard_s -= 60
+
+    ada.keep("after")
+
+    assert "was under way" not in caplog.text
+
+
 def test_a_guest_tries_once_after_the_deadline(hall, link, ada, monkeypatch):
     monkeypatch.setattr(client, "RECONNECT_S", 0)
     on_gap = ada._client._on_gap
@@ -285,6 +306,10 @@ def test_what_needs_a_cluster_refers_a_guest_to_her_view(ada):
     for function in still, space_time, check.connected:
         with pytest.raises(P2PError, match=r"whole cluster.*watch\(me\)"):
             function(ada)
+    with pytest.raises(TypeError, match=r"watch\(me\)"), measure_cost(ada):
+        pass
+    with pytest.raises(TypeError, match=r"watch\(me\)"):
+        search.measure(ada, 0, "song")
 
 
 def test_a_guest_gives_up_in_the_end(hall, link, ada, monkeypatch):
