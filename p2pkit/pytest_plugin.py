@@ -29,6 +29,9 @@ _SHORT_OPTIONS = {"--seeds": "--p2pkit-seeds", "--evidence": "--p2pkit-evidence"
 _CHECK = "p2pkit_check"
 """The key of a check's result in the metadata of its output."""
 
+_NEW_BAR = r"^(joining|converging|Exploring): +0%\|.*\?(node|s)/s\]$"
+"""A progress bar as nbval sees it: nbval ignores the update that empties its output."""
+
 _OPENS_LAB = re.compile(r"\.open\(\s*globals\(\)\s*[,)]")
 _failed_checks: WeakKeyDictionary[Any, set[str]] = WeakKeyDictionary()
 """For each lab's notebook that ``--nbval`` judges, the checks that failed so far."""
@@ -197,8 +200,10 @@ def pytest_terminal_summary(terminalreporter: Any, config: pytest.Config) -> Non
 
 
 def pytest_itemcollected(item: Any) -> None:
-    """Make ``--nbval`` judge a lab by its checks, not by its stored outputs."""
+    """Make ``--nbval`` skip our progress bars, and judge a lab only by its checks."""
     notebook = item.parent
+    if hasattr(notebook, "sanitize_patterns"):
+        notebook.sanitize_patterns[_NEW_BAR] = ""
     if getattr(notebook, "compare_outputs", False) and _is_lab(notebook):  # not if lax
         _failed_checks[notebook] = set()
         # in memory only
