@@ -293,7 +293,12 @@ class StoryBuilder:
         last = None  # the call returned on its receipt
         if self._own_ends:
             last = self._members.causes[cause_of(self._own_ends[-1])]
-        sources = ResultSources(self._members.parents, self.told, self.story.origin)
+        sources = ResultSources(
+            self._members.parents,
+            self.told,
+            self.story.origin,
+            self._run.wire_class.codec,
+        )
         starts = []
         for result in self._results(last):
             if (start := sources.first_sent(result)) is None:

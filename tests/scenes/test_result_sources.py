@@ -4,7 +4,7 @@ from collections import Counter
 
 import pytest
 
-from tests.scenes.searches import AtOnce, judge
+from tests.scenes.searches import Answer, AtOnce, judge
 from tests.scenes.stories import final_report, watched
 
 FORK = [(0, 1), (1, 2), (1, 3), (3, 4)]
@@ -31,3 +31,36 @@ def test_a_result_is_followed_unless_a_relay_combined_several(holders, route):
 
     assert story.finders == route[-1:]
     assert [message.target for message in story.messages if message.leads] == route
+
+
+class Overriding(AtOnce):
+    """A holder asks its neighbors, but prefers its own hit."""
+
+    async def _hit(self, sender, hops):
+        await self._forward(sender, hops + 1)
+        return Answer([(self.holder, hops)])
+
+
+class Counting(AtOnce):
+    """A relay also counts the hops of the way back."""
+
+    async def _forward(self, sender, hops):
+        answer = await super()._forward(sender, hops)
+        return Answer([(holder, count + 1) for holder, count in answer.hits])
+
+
+@pytest.mark.parametrize(
+    ("kind", "holders", "finders"),
+    [
+        (Overriding, ["n01", "n02"], []),
+        (Overriding, ["n01", "n04"], []),
+        (Counting, ["n02"], ["n02"]),
+    ],
+)
+def test_a_result_is_followed_only_if_the_relay_kept_it(kind, holders, finders):
+    with watched(kind, 5, topology=FORK) as cluster:
+        for name in holders:
+            cluster[name].share(name)
+        cluster[0].search()
+
+        assert final_report(cluster).story.finders == finders
