@@ -55,6 +55,11 @@ class StoryMessage(Struct, kw_only=True, gc=False):
     wire_bytes: int = 0
     arrived_bytes: int = 0  # of all its copies
 
+    @property
+    def drawn_role(self) -> Role:
+        """Its role in a picture: while it is held back, it looks lost."""
+        return "lost" if self.held_by else self.role
+
 
 class Account(Struct):
     """The packets of some messages, and their bytes for each of `PARTS`."""

@@ -2,6 +2,9 @@
 
 import pytest
 
+from p2pkit import watch
+from p2pkit.faults import Isolate, OneWayCut
+from p2pkit.protocols import Gnutella
 from p2pkit.scenes.director import director
 from p2pkit.view.model.route import route_of
 from tests.scenes.stories import Pusher, connect, final_report, watched
@@ -53,3 +56,35 @@ def test_a_partition_does_not_hold_what_left_before_it_or_stays_on_one_side():
         assert in_flight.reached == 0
         assert "partition" not in in_flight.sentence
         assert final_report(cluster).story.reached == 1
+
+
+@pytest.mark.parametrize(
+    ("rule_for", "held"),
+    [
+        (Isolate, ["isolated"]),
+        (lambda server: OneWayCut(None, server), ["one-way partition"]),
+        (lambda server: OneWayCut(server, None), ["", "one-way partition"]),
+    ],
+)
+def test_other_cuts_hold_only_the_direction_that_they_block(rule_for, held):
+    with watched(Pusher, 3) as cluster:
+        connect(cluster, 0, 1)
+        cluster.faults(rule_for([cluster[1].address]))
+        cluster[0].push(1)
+        cluster.advance(1)
+        story = director(cluster).latest_report().story
+
+    assert [message.held_by for message in story.messages] == held
+
+
+def test_the_figure_counts_held_messages_as_the_sentence_does():
+    with watched(Gnutella, 6) as cluster, watch(cluster, where="still") as view:
+        cluster.partition([range(3), range(3, 6)])
+        cluster[0].search("song")
+        svg = view.still().svg()
+        story = director(cluster).latest_report().story
+
+    held = sum(sent.hop == 1 and sent.target >= "n03" for sent in story.forward)
+    assert f"{held} held back" in svg
+    assert "in flight" not in svg
+    assert 'data-role="lost"' in svg

@@ -107,14 +107,14 @@ def route_of(story: Story, nodes: int = 0) -> Route:
         story.forward, key=lambda sent: (not sent.leads, not sent.is_first)
     ):
         links.setdefault(
-            (message.source, message.target, _drawn_role(message) == "lost"), message
+            (message.source, message.target, message.drawn_role == "lost"), message
         )
     chosen = list(links.values())
     if len(chosen) > MAX_REPEATS:
         chosen = [
             sent
             for sent in chosen
-            if sent.leads or _drawn_role(sent) not in ("wasted", "other")
+            if sent.leads or sent.drawn_role not in ("wasted", "other")
         ]
     chosen = sorted(chosen[:MAX_LINES], key=lambda message: message.number)
     is_numbered = len(chosen) <= MAX_NUMBERED
@@ -139,13 +139,8 @@ def route_of(story: Story, nodes: int = 0) -> Route:
     return Route(arrows, fills | ends, list(ends), named, legend, note, outsider)
 
 
-def _drawn_role(message: StoryMessage) -> Role:
-    """Return a message's role; one that is held back looks lost until it arrives."""
-    return "lost" if message.held_by else message.role
-
-
 def _arrow(message: StoryMessage, is_numbered: bool) -> Arrow:
-    role = _drawn_role(message)
+    role = message.drawn_role
     has_label = (is_numbered or message.leads) and role != "lost"
     label = str(message.hop) if has_label else ""
     ends = message.source, message.target
@@ -177,7 +172,7 @@ def _legend(story: Story) -> Iterator[Swatch]:
         meanings["lost"] = " or ".join(sorted(fates))
     if any(message.held_by for message in story.forward):
         meanings["lost"] = f"held back or {meanings['lost'] or 'lost'}"
-    roles = set(map(_drawn_role, story.forward))
+    roles = {message.drawn_role for message in story.forward}
     for role, meaning in meanings.items():
         if role in roles:
             yield Swatch(

@@ -263,7 +263,7 @@ def _draw_pile(sheet: Sheet, pile: _Branch, width: float, height: float) -> None
         row, column = divmod(index, columns)
         x = pile.x + (column - (columns - 1) / 2) * gap
         y = pile.y + (row - (rows - 1) / 2) * gap
-        sheet.mark(message, symbol(x, y, 0.44 * gap, message.role))
+        sheet.mark(message, symbol(x, y, 0.44 * gap, message.drawn_role))
 
 
 def _rows(by_hop: Sequence[HopSummary]) -> list[Sequence[HopSummary]]:
@@ -279,10 +279,10 @@ def _row_labels(story: Story, top: float, step: float) -> tuple[list[str], float
     """Return the counts of each hop, and the x at which the free room begins."""
     forward = story.forward
     reached = _reached(forward)
-    in_flight = Counter(
-        copy.hop
+    pending = Counter(
+        (copy.hop, "held back" if copy.held_by else "in flight")
         for copy in forward
-        if copy.role == "useful" and copy.target not in reached
+        if copy.role == "useful" and (copy.held_by or copy.target not in reached)
     )
     labels = []
     right = 0.0
@@ -290,7 +290,7 @@ def _row_labels(story: Story, top: float, step: float) -> tuple[list[str], float
         title = f"hop {row[0].hop}"
         if len(row) > 1:
             title = f"hops {row[0].hop}-{row[-1].hop}"
-        counts = _counts(row, in_flight)
+        counts = _counts(row, pending)
         x: float = MARGIN
         y = top + _middle(row) * step
         if len(story.by_hop) <= MAX_TALL_ROWS:
@@ -304,15 +304,16 @@ def _row_labels(story: Story, top: float, step: float) -> tuple[list[str], float
     return labels, right
 
 
-def _counts(row: Sequence[HopSummary], in_flight: Counter[int]) -> str:
+def _counts(row: Sequence[HopSummary], pending: Counter[tuple[int, str]]) -> str:
     counts = Counter[str]()
     for hop in row:
         known = hop.new + hop.wasted + hop.lost + hop.dropped + hop.answers
-        repeated = hop.messages - known - in_flight[hop.hop]
+        on_way = {fate: pending[hop.hop, fate] for fate in ("in flight", "held back")}
+        repeated = hop.messages - known - sum(on_way.values())
         counts.update(new=hop.new, wasted=hop.wasted, again=repeated, lost=hop.lost)
         counts["dropped"] += hop.dropped
         counts["answer" if hop.answers == len(row) == 1 else "answers"] += hop.answers
-        counts["in flight"] += in_flight[hop.hop]
+        counts.update(on_way)
     return ", ".join(f"{count:,} {fate}" for fate, count in (+counts).items())
 
 
@@ -331,7 +332,7 @@ def _draw_bars(sheet: Sheet) -> None:
         x = left
         y = TOP + _middle(row) * step - height / 2
         for role, color in ROLE_COLORS.items():
-            if copies := [copy for copy in sent if copy.role == role]:
+            if copies := [copy for copy in sent if copy.drawn_role == role]:
                 width = (sheet.width - MARGIN - left) * len(copies) / longest
                 bar = box(x, y, width, height, color)
                 if text_width(count := f"{len(copies):,}", 11) < width:
@@ -375,7 +376,7 @@ def _draw_winding(sheet: Sheet) -> bool:
         sheet.link(
             message, (before, spot), (start, start, start, end), has_tip=step > 20
         )
-        if message.role == "lost":
+        if message.drawn_role == "lost":
             middle = (before.x + spot.x) / 2, (before.y + spot.y) / 2
             sheet.mark(message, symbol(*middle, 6, "lost"))
     *passed, last = spots
@@ -408,7 +409,7 @@ def _draw_lanes(sheet: Sheet) -> bool:
         bends = (before.x, y), (before.x + 1, y)
         curve = (before.x, before.y), *bends, (x - radius - 1, y)
         sheet.link(message, (before, spot), curve, has_tip=step > 20)
-        if message.role == "lost":
+        if message.drawn_role == "lost":
             sheet.mark(message, symbol(x - step / 2, y, 6, "lost"))
     passed_on = {message.parent for message in forward}
     for number, spot in spots.items():

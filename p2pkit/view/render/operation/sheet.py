@@ -86,7 +86,7 @@ class Sheet:
             return "caller"
         if spot.name in self.story.finders and self._is_finding(message):
             return "result"
-        return message.role
+        return message.drawn_role
 
     def _is_finding(self, message: StoryMessage) -> bool:
         """Return whether a finder's result came of this visit; a walker makes many."""
@@ -156,18 +156,18 @@ class Sheet:
         """Draw a message; the way to the result lies on a wide green band."""
         way = "M{} C{} {} {}".format(*(f"{x:.1f},{y:.1f}" for x, y in curve))
         band = stroke(way, HUES["green"], 10, 'opacity=".35"') if message.leads else ""
-        style = f'marker-end="url(#p2p-tip-{message.role})"' if has_tip else ""
-        if has_tip and (dashes := DASHES.get(message.role)):
+        style = f'marker-end="url(#p2p-tip-{message.drawn_role})"' if has_tip else ""
+        if has_tip and (dashes := DASHES.get(message.drawn_role)):
             style += f' stroke-dasharray="{dashes}"'
         source, target = map(self._number, ends)
         self._links.append(
             f'<g data-from="{source}" data-to="{target}" {_timing(message)}>'
-            f"{band}{stroke(way, ROLE_COLORS[message.role], width, style)}</g>"
+            f"{band}{stroke(way, ROLE_COLORS[message.drawn_role], width, style)}</g>"
         )
 
     def mark(self, message: StoryMessage, shape: str) -> None:
         """Draw a shape that stands for a message."""
-        role = f'data-role="{message.role}"'
+        role = f'data-role="{message.drawn_role}"'
         self._marks.append(f"<g {role} {_timing(message)}>{shape}</g>")
 
     def _number(self, spot: Spot) -> int:
