@@ -375,15 +375,10 @@ class Cluster:
             message says what is missing, such as a node without a live neighbor.
         """
         run = self.run
-        try:
-            with closing(
-                progress(self._options.progress, "converging", len(self))
-            ) as bar:
-                limit_s = self._timeout_s(timeout_s)
-                settle(run, limit_s, bar, nemesis.has_pending_steps)
-        except BaseException:
-            run.show_output()
-            raise
+        bar = progress(self._options.progress, "converging", len(self))
+        with run.output_on_error, closing(bar):
+            limit_s = self._timeout_s(timeout_s)
+            settle(run, limit_s, bar, nemesis.has_pending_steps)
         self._check_topology()
         self._is_topology_checked = True  # later changes may be the caller's own
         run.report()
@@ -509,13 +504,10 @@ class Cluster:
             protocol's class has a bug.
         """
         run = self.run
-        try:
+        with run.output_on_error:
             future = run.call_for_user(index, verb, args, kwargs or {})
             what = f"{run.record_of(index).name}.{verb}"
             result = run.hosts.result(future, what, self._timeout_s(timeout_s))
-        except BaseException:
-            run.show_output()
-            raise
         run.report()
         return result
 
@@ -560,14 +552,15 @@ class Cluster:
         run = self.run
         start = partial(run.call_for_user, is_batch=True)
         batch = MeasuredBatch if run.watching.operations.is_measuring else CallBatch
-        try:
-            with run.explainer:
-                done = batch(start, calls).run(run.carrier, in_flight, limit_s)
-                if not return_errors:
-                    return [future.result() for future in done]
-        finally:
-            run.show_output()
-        return [run.explainer.outcome_of(future) for future in done]
+        with run.output_on_error, run.explainer:
+            done = batch(start, calls).run(run.carrier, in_flight, limit_s)
+            if return_errors:
+                outcomes = [run.explainer.outcome_of(future) for future in done]
+            else:
+                outcomes = [future.result() for future in done]
+        has_failed = return_errors and any(future.exception() for future in done)
+        run.show_output(has_failed)
+        return outcomes
 
     def now(self) -> float:
         """Return the seconds since the run began."""
@@ -575,17 +568,13 @@ class Cluster:
 
     def advance(self, seconds: float) -> None:
         """Let time pass: wait on real sockets; virtual time passes at once."""
-        run = self.run
-        try:
+        with self.run.output_on_error:
             if seconds := duration("seconds", seconds):
-                run.carrier.advance(seconds)
-                if run.is_virtual:  # computing is no pause between two calls
-                    run.watching.operations.loops.note_busy()
+                self.run.carrier.advance(seconds)
+                if self.run.is_virtual:  # computing is no pause between two calls
+                    self.run.watching.operations.loops.note_busy()
             else:
                 self._advance_zero()
-        except BaseException:
-            run.show_output()
-            raise
         self.run.report()
 
     @record_calls
@@ -659,12 +648,8 @@ class Cluster:
         if (messages := require_int("messages", messages)) < 1:
             reason = f"a step is 1 message or more, not {messages}"
             raise ClusterError(reason)
-        run = self.run
-        try:
-            run.carrier.deliver(messages, self._timeout_s(None))
-        except BaseException:
-            run.show_output()
-            raise
+        with self.run.output_on_error:
+            self.run.carrier.deliver(messages, self._timeout_s(None))
         self.run.report()
 
     def wait_until(
@@ -679,12 +664,8 @@ class Cluster:
         """
         require_condition(condition)
         timeout_s = self._timeout_s(timeout_s)
-        run = self.run
-        try:
-            run.wait_until(lambda: is_met(condition(self)), timeout_s)
-        except BaseException:
-            run.show_output()
-            raise
+        with self.run.output_on_error:
+            self.run.wait_until(lambda: is_met(condition(self)), timeout_s)
         self.run.report()
         return self
 
@@ -1242,11 +1223,11 @@ class Cluster:
             attackers.require_private(self.network)
             target = attackers.optional_address(self.run, node)
             response = bench.ask_crafted(packet, target, timeout_s)
-            self.run.show_output()
+            self.run.show_output(has_failed=response is None)
             return response
         target = attackers.address_of(self.run, node)
         response = bench.ask(packet, target, timeout_s, stream)
-        self.run.show_output()
+        self.run.show_output(has_failed=response is None)
         if response is None and self.run.has_attackers:
             reason = (
                 "no response: after add_attackers, nodes answer only each other; "
@@ -1315,11 +1296,8 @@ class Cluster:
         **options
             As for `sniffer`.
         """
-        run = self.run
-        try:
+        with self.run.output_on_error:
             return self._workbench().sniff(timeout_s, count=count, **options)
-        finally:
-            run.show_output()
 
     # Attackers, sockets and external programs.
 
@@ -1517,12 +1495,9 @@ class Cluster:
         if is_external(self.protocol_class):
             for node in nodes:  # a server keeps its files even if it exits by itself
                 node.disk = b""
-        run = self.run
-        try:
-            with closing(progress(options.progress, "joining", len(nodes))) as bar:
-                failed = join(run, nodes, options.outside, options.timeout_s, bar)
-        finally:
-            run.show_output(with_crashes=False)
+        bar = progress(options.progress, "joining", len(nodes))
+        with self.run.output_on_error, closing(bar):
+            failed = join(self.run, nodes, options.outside, options.timeout_s, bar)
         if getattr(self.protocol_class, "_has_short_ids", False):
             _require_distinct_ids(self.alive)
         warn_of_failed_joins(failed)
@@ -1540,13 +1515,10 @@ class Cluster:
     ) -> list[NodeRecord]:
         run = self.run
         records = self._select(which)
-        try:
-            for record in records:
-                with run.carrier.lock:
-                    if record.state != unless:
-                        do(run, record)
-        finally:
-            run.show_output(with_crashes=False)
+        for record in records:
+            with run.output_on_error, run.carrier.lock:
+                if record.state != unless:
+                    do(run, record)
         run.watching.operations.loops.note_fault()
         return records
 

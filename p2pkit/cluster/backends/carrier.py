@@ -79,7 +79,6 @@ class HostRunner(Protocol):
     on_counters: Callable[[dict[str, Counters]], object]  # for hosts' periodic reports
     on_losses: Callable[[Losses], object]  # for the records that a host did not send
     on_lost_answer: Callable[[bytes, Record], None]  # a request's tid, and the drop
-    on_warning: Callable[[str], None]  # once for each warning from another process
     callback_threads: list[int]  # those that are running callbacks of a user's future
 
     @property

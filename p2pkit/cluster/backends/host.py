@@ -64,9 +64,6 @@ SUSPENDED_COMMANDS = frozenset({"count", "tap", "tap_remotely", "untap"})
 
 MAX_STDOUT_CHARS = 65_536
 """Maximum characters that a host's nodes may print per batch of records."""
-MAX_PROMPT_CHARS = 500
-"""Characters per batch whose lines are sent at once. The call that caused them may end
-in another process, or never, and its caller should still see them."""
 MAX_RECORDS = 20_000
 """Maximum records buffered per batch; further ones are counted and dropped."""
 
@@ -119,7 +116,7 @@ class Host:
     async def run(self) -> None:
         """Serve until the process ends."""
         self._loop = asyncio.get_running_loop()
-        sys.stdout = self._stdout = StdoutForwarder(self._loop, self._send_output)
+        sys.stdout = self._stdout = StdoutForwarder(self._loop, self._flush)
         self._log_warning = warnings.showwarning
         warnings.showwarning = self._on_warning
         self._setup: asyncio.Future[tuple[int, dict[str, Any]]]
@@ -223,6 +220,9 @@ class Host:
             self._send(wire.pack_reply("done", call, None))  # too late: already resumed
         elif command == "hold":
             self._suspend(call)
+        elif command == "output":  # unlike "flush", it spares a view's costly update
+            self._replies.append(wire.pack_reply("done", call, None))
+            self._flush()
         elif command == "flush":
             self._flush()
             self._send_update(None)
@@ -296,10 +296,6 @@ class Host:
         if not self._lost_answers:  # it must arrive before the request times out
             self._loop.call_soon(self._flush)
         self._lost_answers.append((tid, record))
-
-    def _send_output(self) -> None:
-        if not self._unsent and (text := self._stdout.take()):
-            self._send(wire.pack_reply("printed", 0, text))
 
     def _on_warning(
         self, message: Warning | str, category: type[Warning], *where: Any, **more: Any
@@ -375,27 +371,15 @@ class StdoutForwarder(io.TextIOBase):
         self._send = send
         self._text = ""
         self._cut_chars = 0
-        self._batch_chars = 0
-        self._loop_thread = threading.get_native_id()  # differs in a forked child too
 
     def write(self, text: str) -> int:
         """Buffer the text for the next batch, up to `MAX_STDOUT_CHARS` characters."""
+        if not self._text and text:  # may run in a thread that the protocol started
+            self._loop.call_soon_threadsafe(self._loop.call_later, BATCH_S, self._send)
         room = MAX_STDOUT_CHARS - len(self._text)
         self._text += text[:room]
         self._cut_chars += max(0, len(text) - room)
-        is_first = not self._batch_chars
-        self._batch_chars += len(text)
-        if is_first and text:  # may run in a thread that the protocol started
-            loop = self._loop
-            loop.call_soon_threadsafe(loop.call_later, BATCH_S, self._end_batch)
-        is_prompt = self._batch_chars <= MAX_PROMPT_CHARS and text.endswith("\n")
-        if is_prompt and threading.get_native_id() == self._loop_thread:
-            self._send()
         return len(text)
-
-    def _end_batch(self) -> None:
-        self._batch_chars = 0
-        self._send()
 
     def take(self) -> str:
         """Return and clear the buffered text, which says if it was cut."""

@@ -5,6 +5,7 @@ import socket
 import sys
 import threading
 import time
+import warnings
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from concurrent.futures import Future
 from pathlib import Path
@@ -59,7 +60,6 @@ class RealCarrier:
     on_counters: Callable[[Any], object]
     on_losses: Callable[[Any], object]
     on_lost_answer: Callable[[bytes, Record], None]
-    on_warning: Callable[[str], None]
 
     def __init__(
         self,
@@ -85,7 +85,7 @@ class RealCarrier:
         self._activity = threading.Event()
         self._is_open = False
         self._printed: list[str] = []
-        self._warned: set[str] = set()
+        self._warned: dict[str, bool] = {}  # whether each warning was shown
         self._stalls: dict[int, Stall] = {}  # by host
         self._logged_stalls = ""
         self._programs = ProgramManager(launcher)
@@ -183,7 +183,12 @@ class RealCarrier:
         return timer
 
     def take_output(self) -> str:
+        """Return what nodes printed, and repeat each of their warnings here once."""
         self._log_stalls()
+        for text, is_shown in list(self._warned.items()):
+            if not is_shown:
+                self._warned[text] = True
+                warnings.warn(text, stacklevel=5)
         printed, self._printed = self._printed, []
         return "".join(printed)
 
@@ -311,7 +316,8 @@ class RealCarrier:
         elif kind == "printed":
             self._printed.append(value)
         elif kind == "warned":
-            self._on_warning(value)
+            has_room = value in self._warned or len(self._warned) < MAX_WARNINGS
+            self._warned.setdefault(value if has_room else MORE_WARNINGS, False)
         elif kind == "stall":
             self._on_stall(host, value)
         elif kind == "notes":
@@ -319,13 +325,6 @@ class RealCarrier:
                 keep(host, *value)
         elif host in self._up:  # ignore late updates from a dead host
             self._on_update(telemetry.decode(value))
-
-    def _on_warning(self, text: str) -> None:
-        if text not in self._warned and len(self._warned) >= MAX_WARNINGS:
-            text = MORE_WARNINGS
-        if text not in self._warned:
-            self._warned.add(text)
-            self.on_warning(text)
 
     def _on_stall(self, host: int, stall: Stall | None) -> None:
         if stall and host in self._up:

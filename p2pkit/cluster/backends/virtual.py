@@ -86,7 +86,6 @@ class VirtualCarrier:
     on_counters: Callable[[Any], object]  # never called: this host cannot exit
     on_losses: Callable[[Any], object]  # never called: it drops no records
     on_lost_answer: Callable[[bytes, Record], None]
-    on_warning: Callable[[str], None]  # never called: nodes warn in this process
     is_paced = False  # whether its owner keeps it in step with the wall clock
 
     def __init__(self, task: HostConfig) -> None:

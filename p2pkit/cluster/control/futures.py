@@ -25,7 +25,7 @@ class CallFutures:
         self,
         carrier: HostRunner,
         explainer: ErrorExplainer,
-        show_output: Callable[[], None],
+        show_output: Callable[[bool], None],
     ) -> None:
         self.carrier = carrier
         self.explainer = explainer
@@ -105,14 +105,14 @@ class CallFuture(Future[Any]):
         try:
             return super().result(self._wait(self.done, timeout))
         finally:
-            self._owner.show_output()
+            self._owner.show_output(self._exception is not None)
 
     def exception(self, timeout: float | None = None) -> BaseException | None:
         """Wait for the call, and return its error or None."""
         try:
             return super().exception(self._wait(self.done, timeout))
         finally:
-            self._owner.show_output()
+            self._owner.show_output(self._exception is not None)
 
     def _wait(
         self, is_over: Callable[[], bool], timeout_s: float | None

@@ -19,11 +19,8 @@ COMMAND_TIMEOUT_S = 30.0
 STUCK_GRACE_S = COMMAND_TIMEOUT_S
 """How long a stuck node may take before its state is given up: it may only be slow."""
 
-FLUSH_TIMEOUT_S = 0.02
+FLUSH_TIMEOUT_S = 0.1
 """How long an error waits for the output of a host that is busy."""
-
-MAX_FLUSH_SHARE = 0.05
-"""The share of its time that a loop of failing calls may spend in such waits."""
 
 
 def timeout_error(carrier: HostRunner, what: str, advice: str) -> RequestTimeout:
@@ -49,7 +46,7 @@ class Hosts:
         self.records = records
         self._explainer = explainer
         self._on_error = on_error
-        self._next_flush_s = 0.0
+        self._flushes: dict[int, Future[Any]] = {}  # the latest of each host
 
     def paused(self) -> set[int]:
         """Return the hosts whose processes are paused and so cannot reply."""
@@ -66,15 +63,12 @@ class Hosts:
 
     def flush_output(self) -> None:
         """Wait briefly for what the hosts have printed but not yet delivered."""
-        carrier = self.carrier
-        began_s = carrier.now()
-        if began_s < self._next_flush_s or carrier.stuck_nodes():
-            return
+        busy = {host for host, reply in self._flushes.items() if not reply.done()}
+        hosts = [host for host in self.responsive() if host not in busy]
         with suppress(ClusterError):  # it is closed, or the caller must not block
-            replies = [carrier.begin(host, "flush") for host in self.responsive()]
-            carrier.wait(replies, FLUSH_TIMEOUT_S)
-        waited_s = carrier.now() - began_s
-        self._next_flush_s = began_s + waited_s / MAX_FLUSH_SHARE
+            replies = {host: self.carrier.begin(host, "output") for host in hosts}
+            self._flushes |= replies
+            self.carrier.wait(replies.values(), FLUSH_TIMEOUT_S)
 
     def stays_stuck(self, nodes: list[NodeRecord]) -> bool:
         """Return whether one of the nodes blocks its host beyond a grace period."""

@@ -9,7 +9,6 @@ from __future__ import annotations
 import logging
 import signal
 import socket
-import sys
 import warnings
 from collections import deque
 from collections.abc import Callable, Sequence
@@ -136,8 +135,6 @@ class ClusterRun:
         self._name_width = max(2, len(str(size - 1)))
         self.unreported_exits: deque[str] = deque()  # of hosts that no fault ended
         self.carrier = make_carrier(self._on_host_exit)
-        self._warnings: deque[str] = deque()  # of nodes, and not yet reported
-        self.carrier.on_warning = self._warnings.append
         self.carrier.on_counters = self._store_counters
         self.carrier.on_losses = self.trace._note_gap
         self.explainer = ErrorExplainer(self.by_name, self._name_of)
@@ -146,6 +143,8 @@ class ClusterRun:
             self.carrier, self.records, self._mark_reported, self.explainer
         )
         self.futures = CallFutures(self.carrier, self.explainer, self.show_output)
+        self.output_on_error = _OnError(partial(self.show_output, has_failed=True))
+        self._postponed_warnings: deque[Warning] = deque()  # by `show_output`
         self.history = History(self.carrier.now)
         # Crashes not yet reported
         self.unreported_crashes: list[tuple[str, Crashed]] = []
@@ -816,9 +815,10 @@ class ClusterRun:
         Identical crashes share one warning: a bug usually crashes every node.
         Raises `ClusterError` if a scheduled step has failed since the last report.
         """
-        self._print_output()
-        self._repeat_warnings(_warn)
-        self._warn_of_crashes(_warn)
+        while self._postponed_warnings:
+            with suppress(IndexError):  # another thread has reported it
+                warnings.warn(self._postponed_warnings.popleft(), stacklevel=3)
+        self._print_and_warn()
         if (error := self.failed_step) is not None:
             self.failed_step = None
             notes = getattr(error, "__notes__", ())
@@ -826,20 +826,24 @@ class ClusterRun:
             reason = "\n".join([f"a scheduled step failed: {cause}", *notes])
             raise ClusterError(reason) from error
 
-    def show_output(self, *, with_crashes: bool = True) -> None:
+    def show_output(self, has_failed: bool) -> None:
         """Show what `report` shows, but leave what it would raise to the next report.
 
         So the result or the error of the call that is ending stays as it is.
         """
-        if current_thread() is main_thread():  # a view's output reaches no cell
-            if sys.exception() is not None and not self.is_virtual:
-                self.hosts.flush_output()
-            self._print_output()
-            self._repeat_warnings(_try_to_warn)
-            if with_crashes:
-                self._warn_of_crashes(_try_to_warn)
+        if current_thread() is not main_thread():  # a view's output reaches no cell
+            return
+        if has_failed and not self.is_virtual:
+            self.hosts.flush_output()
+        while True:
+            try:
+                self._print_and_warn()
+            except Warning as warning:  # a filter has turned it into an error
+                self._postponed_warnings.append(warning)
+            else:
+                return
 
-    def _print_output(self) -> None:
+    def _print_and_warn(self) -> None:
         if self.unreported_exits:
             self.report_exits()
         if output := self.carrier.take_output():
@@ -848,29 +852,17 @@ class ClusterRun:
             except UnicodeEncodeError:  # as for a pipe on Windows
                 escaped = output.encode("ascii", "backslashreplace").decode()
                 print(escaped, end="")  # noqa: T201
-
-    def _repeat_warnings(self, warn: Callable[[Warning], bool]) -> None:
-        pending = self._warnings
-        if (shortage := self.socket_shortage) is not None:
+        if self.socket_shortage is not None:
+            why = self.socket_shortage.why
             self.socket_shortage = None
-            pending.append(f"nodes lack sockets for streams: {shortage.why}")
-        while pending:
-            with suppress(IndexError):  # another thread has reported it
-                text = pending.popleft()
-                if not warn(UserWarning(text)):
-                    pending.appendleft(text)
-                    return
-
-    def _warn_of_crashes(self, warn: Callable[[Warning], bool]) -> None:
+            warnings.warn(f"nodes lack sockets for streams: {why}", stacklevel=4)
         crashes, self.unreported_crashes = self.unreported_crashes, []
         groups: dict[tuple[str, str], list[tuple[str, Crashed]]] = {}
         for crash in crashes:
             groups.setdefault((crash[1].error, crash[1].where), []).append(crash)
-        for group in groups.values():
-            (name, event), *others = group
+        for (name, event), *others in groups.values():
             more = f" and {len(others)} more" if others else ""
-            if not warn(CrashWarning(event.sentence(name + more))):
-                self.unreported_crashes += group
+            warnings.warn(event.sentence(name + more), CrashWarning, stacklevel=4)
 
     def _mark_reported(self, error: Exception) -> None:
         """Forget the crashes that an error raised to the caller already describes."""
@@ -901,15 +893,15 @@ class ClusterRun:
             self.carrier.step()
 
 
-def _warn(warning: Warning) -> bool:
-    warnings.warn(warning, stacklevel=5)
-    return True
+class _OnError:
+    """A reusable context manager that calls a function if its block raises."""
 
+    def __init__(self, call: Callable[[], None]) -> None:
+        self._call = call
 
-def _try_to_warn(warning: Warning) -> bool:
-    """Issue a warning; return False if a filter has turned it into an error."""
-    try:
-        warnings.warn(warning, stacklevel=5)
-    except Warning:
-        return False
-    return True
+    def __enter__(self) -> None:
+        pass
+
+    def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
+        if kind is not None:
+            self._call()

@@ -3,6 +3,7 @@
 # ruff: noqa: T201
 
 import warnings
+from concurrent.futures import Future
 from contextlib import suppress
 
 import pytest
@@ -48,9 +49,6 @@ class Mute(Protocol):
         await self.ask(self.contacts[0], Store("answer"), 30)
         raise ClusterError("refused")
 
-    def stop(self):
-        print("stopping")
-
 
 @pytest.mark.slow
 def test_every_way_out_of_a_call_shows_the_output(capsys):
@@ -77,8 +75,6 @@ def test_every_way_out_of_a_call_shows_the_output(capsys):
             with suppress(RequestTimeout):
                 use()
             assert capsys.readouterr().out == "storing x\n"
-        cluster.stop(1)
-        assert capsys.readouterr().out == "stopping\n"
         with pytest.warns(match="Store.value"), pytest.raises(RequestTimeout):
             cluster[0].store(42)
 
@@ -109,34 +105,37 @@ def test_a_failed_call_warns_of_a_crash_and_leaves_a_failed_step_to_the_next():
 def test_a_quick_failure_shows_the_output_of_another_process(capsys, monkeypatch):
     monkeypatch.setattr(hosts, "FLUSH_TIMEOUT_S", 30)
     with Cluster(Mute, 2, 2) as cluster:
-        with pytest.raises(ClusterError, match="refused"):
-            cluster[0].fail_after_reply()
+        verb = "fail_after_reply"
+        for use in (
+            lambda: cluster.call(0, verb),
+            lambda: cluster.call_many([(0, verb, ())]),
+            lambda: cluster.call_many([(0, verb, ())], return_errors=True),
+            lambda: cluster.begin(0, verb).result(),
+            lambda: cluster.begin(0, verb).exception(),
+        ):
+            with suppress(ClusterError):
+                use()
+            assert capsys.readouterr().out == "received"
 
-        assert capsys.readouterr().out == "received"
 
+class SlowCarrier:
+    """A carrier whose hosts reply only when the test lets them."""
 
-class BusyHosts:
-    """A carrier whose hosts never reply in time."""
-
-    now_s = 0.0
-
-    def now(self):
-        return self.now_s
-
-    def stuck_nodes(self):
-        return []
+    def begin(self, host, command):
+        return Future()
 
     def wait(self, replies, timeout_s):
-        self.now_s += timeout_s
+        self.awaited = list(replies)
 
 
-def test_a_busy_host_hardly_slows_a_loop_of_failing_calls():
-    carrier = BusyHosts()
-    busy = hosts.Hosts(carrier, [], None, None)
-    busy.responsive = list
+def test_failing_calls_wait_only_once_for_a_busy_host():
+    carrier = SlowCarrier()
+    both = hosts.Hosts(carrier, [], None, None)
+    both.responsive = lambda: [0, 1]
+    both.flush_output()
+    idle, _busy = carrier.awaited
+    idle.set_result(None)
 
-    for _ in range(1000):
-        carrier.now_s += 0.001
-        busy.flush_output()
+    both.flush_output()
 
-    assert 1.01 < carrier.now_s < 1.1
+    assert len(carrier.awaited) == 1
