@@ -233,9 +233,9 @@ def _hidden_html(case: CaseResult, other_settings: Sequence[str]) -> str:
     parts = [f"<p>Hidden case: {verdict.share:.0%} passed."]
     if other_settings:
         parts.append(
-            "It had another seed, and these settings differed from the visible case: "
+            "These settings differed from the visible case: "
             f"{text_html(', '.join(other_settings))}. If only this case failed, one "
-            "possible cause is code that assumes a fixed value for one of them. The "
+            "possible cause is code that assumes a fixed value for one of them. A new "
             "seed can also change the data, and the order and timing of events.</p>"
         )
     else:

@@ -148,6 +148,30 @@ def test_right_variants_earn_full_points_under_any_secret(
     assert {name: lost for name, lost in losses.items() if lost} == {}
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("check_id", "cell", "setting", "delay"),
+    [
+        ("2.1", "prober", "ack_s", "0.3 + -self.ctx.now() % 0.5"),
+        ("3.2", "swim", "suspicion_s", "12 + self.ctx.now() % 1 * 6"),
+    ],
+)
+def test_the_secret_does_not_decide_how_late_a_member_is(
+    check_id: str, cell: str, setting: str, delay: str
+) -> None:
+    lab = find("lab5_failure_detection")
+    edit = CellEdit(cell=cell, old=f"self.config.{setting}", new=delay)
+    subject = edited(lab.slug, (edit,))
+    tickets = [hidden_ticket_of(f"secret-{secret}") for secret in range(8)]
+    cases = [lab.case(check_id, "generic", ticket) for ticket in tickets]
+
+    with watched():
+        shares = {lab[check_id].examine(subject, case).share for case in cases}
+
+    assert len(shares) == 1
+    assert shares != {0}
+
+
 @pytest.mark.parametrize("slug", COURSE.slugs)
 def test_each_exercise_that_waits_has_a_variant_that_polls(slug: str) -> None:
     waits = re.compile(r"\bawait self\.|\.after\(").search

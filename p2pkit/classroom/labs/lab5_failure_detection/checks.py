@@ -74,8 +74,15 @@ STATES: tuple[wire.State, ...] = ("alive", "suspect", "dead")
 MAX_LATE_PERIODS = 0.25
 """How late a step of a probe may come, as the handout states: it must end in time."""
 
-HEARTBEAT_SEED = seed_of("lab5_failure_detection", "1.1", GENERIC_TICKET)
-"""For all cases of 1.1. It draws only the phase, which must not decide a grade."""
+
+def _with_visible_seed(case: Case, check_id: str) -> Case:
+    """Give a hidden case the visible one's seed, and so the phase of its periods.
+
+    How late a member that polls acts depends on the phase, which the course secret
+    must therefore not draw. The checks of whole groups keep their hidden seeds.
+    """
+    seed = seed_of("lab5_failure_detection", check_id, GENERIC_TICKET)
+    return replace(case, seed=seed) if case.hidden else case
 
 
 class Harness:
@@ -172,7 +179,7 @@ def without_updates(sent: list[Said]) -> list[Said]:
 )  # fmt: skip
 @also_visible("with a silence_s of 5.5 s", silence_s=5.5)
 def sends_heartbeats(subject: Subject, case: Case) -> Verdict:
-    case = replace(case, seed=HEARTBEAT_SEED)
+    case = _with_visible_seed(case, "1.1")
     harness = Harness(subject.protocol("Heartbeat", wire.SPEC), case)
     node = harness.node
     config = harness.config
@@ -241,6 +248,7 @@ def sends_heartbeats(subject: Subject, case: Case) -> Verdict:
     "with 2 helpers and times twice as long", helpers=2, period_s=2.0, ack_s=0.6
 )
 def probes_members(subject: Subject, case: Case) -> Verdict:
+    case = _with_visible_seed(case, "2.1")
     prober = subject.protocol("Prober", wire.SPEC)
     harness = Harness(prober, case)
     node = harness.node
@@ -611,6 +619,7 @@ def _supersedes(new: wire.News, old: wire.News) -> bool:
 @advice_needs(ranks_updates)
 @also_visible("with a suspicion_s of 6 s", suspicion_s=6.0)
 def suspects_first(subject: Subject, case: Case) -> Verdict:
+    case = _with_visible_seed(case, "3.2")
     swim = subject.protocol("Swim", wire.SPEC)
     harness = Harness(swim, case)
     findings = [
