@@ -5,9 +5,9 @@ the last of them, whichever held the result.
 """
 
 from collections import defaultdict
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 
-from msgspec import to_builtins
+from msgspec.structs import asdict
 
 from p2pkit.core import Codec
 from p2pkit.scenes.hops import Parents
@@ -19,16 +19,11 @@ class ResultSources:
     """The ways on which results came back to `origin`; `told` has each role."""
 
     def __init__(
-        self,
-        parents: Parents,
-        told: Mapping[LoggedMessage, StoryMessage],
-        origin: str,
-        codec: Codec,
+        self, parents: Parents, told: Mapping[LoggedMessage, StoryMessage], origin: str
     ) -> None:
         self._parents = parents
         self._told = told
         self._origin = origin
-        self._codec = codec
         results = [
             message
             for message in told
@@ -43,11 +38,10 @@ class ResultSources:
     def first_sent(self, result: LoggedMessage) -> LoggedMessage | None:
         """Return the message with which a result began its way back.
 
-        Return None if a relay may have made it from several results, or put its own in
-        the place of the one that it received.
+        Return None if a relay may have made it from several results.
         """
         while inputs := self._inputs_of(result):
-            if len(inputs) > 1 or not self._passes_on(inputs[0], result):
+            if len(inputs) > 1:
                 return None
             result = inputs[0]
         return result
@@ -66,37 +60,30 @@ class ResultSources:
             inputs = [cause] if is_unchanged else [*inputs, cause]
         return [message for message in inputs if self._told[message].role == "result"]
 
-    def _passes_on(self, incoming: LoggedMessage, outgoing: LoggedMessage) -> bool:
-        """Return whether a relay kept a result; it may add to it, and count a hop."""
-        if incoming is self._parents[outgoing] and not outgoing.sent.is_reply:
-            return True  # it is routed, and each hop may rewrite or encrypt it
-        received = self._values_of(incoming)
-        sent = self._values_of(outgoing)
-        if received and received.isdisjoint(sent):
-            return False
-        return all(
-            type(value) is int and value + 1 in sent for value in received - sent
-        )
 
-    def _values_of(self, message: LoggedMessage) -> set[object]:
-        payload, _ = message.sent.what
-        try:
-            fields = to_builtins(self._codec.decode(payload), enc_hook=repr)
-        except Exception:  # noqa: BLE001  # the user's codec, on what may be a prefix
-            return {payload}
-        if isinstance(fields, dict):
-            fields = [fields[name] for name in fields if name not in ("type", "tid")]
-        return set(_leaves(fields))
+def is_kept(
+    first: LoggedMessage, last: LoggedMessage, returned: object, codec: Codec
+) -> bool:
+    """Return whether relays kept a whole reply, or the field that the call returned.
+
+    If not, one of them may have answered with a result of its own.
+    """
+    if first is last or not last.sent.is_reply:  # each hop may encrypt what it routes
+        return True
+    sent = _fields_of(first, codec)
+    arrived = _fields_of(last, codec)
+    kept = [value for name, value in sent.items() if arrived.get(name) == value]
+    return sent == arrived or repr(returned) in kept
 
 
-def _leaves(data: object) -> Iterator[object]:
-    if isinstance(data, dict):
-        data = list(data.items())
-    if isinstance(data, list | tuple):
-        for item in data:
-            yield from _leaves(item)
-    else:
-        yield data
+def _fields_of(reply: LoggedMessage, codec: Codec) -> dict[str, str]:
+    payload, _ = reply.sent.what
+    try:
+        fields = asdict(codec.decode(payload))
+    except Exception:  # noqa: BLE001  # the user's codec, on what may be a prefix
+        fields = {"payload": payload}
+    # As text, since a call may return an array, whose == gives no truth value.
+    return {name: repr(value) for name, value in fields.items() if name != "tid"}
 
 
 def _arrived_before(incoming: LoggedMessage, outgoing: LoggedMessage) -> bool:

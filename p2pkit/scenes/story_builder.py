@@ -23,7 +23,7 @@ from p2pkit.scenes.joined_log import UNSEEN, LoggedMessage, cause_of
 from p2pkit.scenes.lookup_steps import match_steps
 from p2pkit.scenes.membership import Membership
 from p2pkit.scenes.packets import costs_of
-from p2pkit.scenes.result_sources import ResultSources
+from p2pkit.scenes.result_sources import ResultSources, is_kept
 from p2pkit.scenes.story import (
     DOWN,
     HEADERS,
@@ -293,15 +293,12 @@ class StoryBuilder:
         last = None  # the call returned on its receipt
         if self._own_ends:
             last = self._members.causes[cause_of(self._own_ends[-1])]
-        sources = ResultSources(
-            self._members.parents,
-            self.told,
-            self.story.origin,
-            self._run.wire_class.codec,
-        )
+        sources = ResultSources(self._members.parents, self.told, self.story.origin)
+        codec = self._run.wire_class.codec
         starts = []
         for result in self._results(last):
-            if (start := sources.first_sent(result)) is None:
+            start = sources.first_sent(result)
+            if not (start and is_kept(start, result, self._operation.result, codec)):
                 return
             starts.append(start)
         self.story.finders = list(dict.fromkeys(start.source for start in starts))

@@ -4,14 +4,15 @@ from collections import Counter
 
 import pytest
 
-from tests.scenes.searches import Answer, AtOnce, judge
+from p2pkit.core import MsgpackCodec
+from tests.scenes.searches import Answer, AtOnce, Query, judge
 from tests.scenes.stories import final_report, watched
 
 FORK = [(0, 1), (1, 2), (1, 3), (3, 4)]
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("count", [40, pytest.param(500, marks=pytest.mark.thorough)])
+@pytest.mark.parametrize("count", [100, pytest.param(500, marks=pytest.mark.thorough)])
 def test_no_source_is_wrong_and_most_searches_have_one(count):
     verdicts = Counter(map(judge, range(count)))
 
@@ -41,12 +42,29 @@ class Overriding(AtOnce):
         return Answer([(self.holder, hops)])
 
 
-class Counting(AtOnce):
-    """A relay also counts the hops of the way back."""
+class AgingAnswer(Answer, frozen=True):
+    ttl: int
+
+
+class Rewriting(AtOnce):
+    """Each relay rewrites a field that the call does not return."""
+
+    codec = MsgpackCodec(Query, Answer, AgingAnswer)
+
+    def _hit(self, sender, hops):
+        return AgingAnswer([(self.holder, hops)], ttl=64)
 
     async def _forward(self, sender, hops):
         answer = await super()._forward(sender, hops)
-        return Answer([(holder, count + 1) for holder, count in answer.hits])
+        return AgingAnswer(answer.hits, ttl=63)
+
+
+class Newer(AtOnce):
+    """A relay has the next version of each hit."""
+
+    async def _forward(self, sender, hops):
+        answer = await super()._forward(sender, hops)
+        return Answer([(name, version + 1) for name, version in answer.hits])
 
 
 @pytest.mark.parametrize(
@@ -54,7 +72,8 @@ class Counting(AtOnce):
     [
         (Overriding, ["n01", "n02"], []),
         (Overriding, ["n01", "n04"], []),
-        (Counting, ["n02"], ["n02"]),
+        (Newer, ["n02"], []),
+        (Rewriting, ["n02"], ["n02"]),
     ],
 )
 def test_a_result_is_followed_only_if_the_relay_kept_it(kind, holders, finders):
