@@ -24,6 +24,9 @@ class ResultSources:
         self._parents = parents
         self._told = told
         self._origin = origin
+        links = {(sent.source, sent.target) for sent in told if told[sent].is_forward}
+        senders = {source for source, _ in links}
+        self.is_one_route = len(links) == len(senders)  # as in a recursive lookup
         results = [
             message
             for message in told

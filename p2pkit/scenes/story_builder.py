@@ -298,7 +298,10 @@ class StoryBuilder:
         starts = []
         for result in self._results(last):
             start = sources.first_sent(result)
-            if not (start and is_kept(start, result, self._operation.result, codec)):
+            if start is None:
+                return
+            returned = self._operation.result
+            if not (sources.is_one_route or is_kept(start, result, returned, codec)):
                 return
             starts.append(start)
         self.story.finders = list(dict.fromkeys(start.source for start in starts))

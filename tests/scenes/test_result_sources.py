@@ -83,3 +83,18 @@ def test_a_result_is_followed_only_if_the_relay_kept_it(kind, holders, finders):
         cluster[0].search()
 
         assert final_report(cluster).story.finders == finders
+
+
+class Counting(Newer):
+    """The hops are counted on the way back."""
+
+    def _hit(self, sender, hops):
+        return Answer([(self.holder, 0)])
+
+
+def test_a_result_that_returns_along_one_route_may_count_its_hops():
+    with watched(Counting, 4, topology=[(0, 1), (1, 2), (2, 3)]) as cluster:
+        cluster[3].share("n03")
+        cluster[0].search()
+
+        assert final_report(cluster).story.finders == ["n03"]
