@@ -253,9 +253,10 @@ def protocol_of(note: Note) -> Any:
 def _is_fully_dissected(packet: Packet) -> bool:
     """Return whether loading more scapy layers cannot change a packet's dissection."""
     carrier = packet.getlayer(UDP) or packet.getlayer(TCP)
+    others = set(packet.layers()) - BASIC_LAYERS
     return (
         carrier is not None
-        and set(packet.layers()) <= BASIC_LAYERS
+        and all(layer.__module__.startswith("p2pkit.") for layer in others)
         and SCAPY_PORTS.isdisjoint((carrier.sport, carrier.dport))
     )
 

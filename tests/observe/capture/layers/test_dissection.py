@@ -237,7 +237,9 @@ LAZY_IMPORT_SCRIPT = """
 import sys
 from p2pkit.observe.capture import Packets
 from p2pkit.observe.capture.layers.binding import SCAPY_PORTS, TCP, UDP
-assert Packets.open(sys.argv[1])[0].load == b"hello"
+plain, ping = Packets.open(sys.argv[1])
+assert plain.load == b"hello"
+assert ping.lastlayer().name == "KRPC"
 assert "scapy.layers.dns" not in sys.modules
 import scapy.all, scapy.contrib.mpls
 for ports, layer in UDP.payload_guess + TCP.payload_guess:
@@ -247,7 +249,8 @@ for ports, layer in UDP.payload_guess + TCP.payload_guess:
 
 @pytest.mark.slow
 def test_extra_layers_are_not_imported_for_unassigned_ports(tmp_path: Path) -> None:
-    plain = write_capture(tmp_path / "peers.pcapng", None, [b"hello"])
+    ping = bytes(KRPC(y="q", q="ping", t="aa", a={"id": 7}))
+    plain = write_capture(tmp_path / "peers.pcapng", None, [b"hello", ping])
 
     command = [sys.executable, "-c", LAZY_IMPORT_SCRIPT, str(plain.path)]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
