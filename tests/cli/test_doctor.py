@@ -2,6 +2,7 @@
 
 import json
 import sys
+from types import SimpleNamespace
 
 import pytest
 
@@ -60,8 +61,20 @@ def test_packet_sockets_are_probed_on_host_and_private_networks(monkeypatch):
 @pytest.mark.parametrize("name", ["libtorrent", "uvloop"])
 def test_advice_says_that_pip_may_skip_a_package(monkeypatch, name):
     monkeypatch.setattr(doctor, "find_spec", lambda _: None)
+    monkeypatch.setattr(doctor, "sys", SimpleNamespace(version_info=(3, 13, 2)))
 
     assert "not built for every platform" in doctor.CHECKS[name]()[2]
+
+
+@pytest.mark.parametrize("minor", [14, 15])
+def test_no_command_is_offered_for_a_python_without_libtorrent(monkeypatch, minor):
+    monkeypatch.setattr(doctor, "find_spec", lambda _: None)
+    monkeypatch.setattr(doctor, "sys", SimpleNamespace(version_info=(3, minor, 0)))
+
+    _, _, advice = doctor.CHECKS["libtorrent"]()
+
+    assert "Python 3.11 to 3.13" in advice
+    assert "install" not in advice
 
 
 @needs_sandbox
