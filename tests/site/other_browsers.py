@@ -10,7 +10,9 @@ import shutil
 import signal
 import socket
 import subprocess
-from contextlib import ExitStack, closing, contextmanager
+import threading
+from contextlib import ExitStack, closing, contextmanager, suppress
+from queue import SimpleQueue
 
 import httpx
 import pytest
@@ -42,7 +44,51 @@ def running(command, **options):
         try:
             yield process
         finally:
-            os.killpg(process.pid, signal.SIGTERM)
+            signal_group(process, signal.SIGTERM)
+
+
+def signal_group(process, number):
+    with suppress(ProcessLookupError):  # all have ended
+        os.killpg(process.pid, number)
+
+
+@contextmanager
+def supervised(command, limit_s, **options):
+    """Yield a program's lines of output, and kill it after `limit_s`.
+
+    A failure shows its log, which is read all the time, since a full pipe would block
+    the program.
+    """
+    log = []
+    unread = SimpleQueue()
+    expired = threading.Event()
+
+    def read():
+        for line in process.stdout:
+            log.append(line)
+            unread.put(line)
+        unread.put(None)
+
+    def expire():
+        expired.set()
+        signal_group(process, signal.SIGKILL)
+
+    output = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
+    with running(command, errors="replace", **output, **options) as process:
+        reader = threading.Thread(target=read, daemon=True)
+        reader.start()
+        timer = threading.Timer(limit_s, expire)
+        timer.start()
+        try:
+            yield iter(unread.get, None)
+        except Exception as error:
+            cause = f"took more than {limit_s} s" if expired.is_set() else "failed"
+            reason = f"{command[0]} {cause}; its log:\n{''.join(log)}"
+            raise AssertionError(reason) from error
+        finally:
+            timer.cancel()
+            signal_group(process, signal.SIGKILL)
+            reader.join()
 
 
 @contextmanager
@@ -94,10 +140,8 @@ def firefox(home, url):
     environment = os.environ | {"HOME": str(home)}
     with ExitStack() as stack:
         write_preferences(home, stack.enter_context(closed_port()))
-        process = stack.enter_context(
-            running(command, env=environment, stderr=subprocess.PIPE, text=True)
-        )
-        address = next(line for line in process.stderr if "ws://" in line).split()[-1]
+        lines = stack.enter_context(supervised(command, LIMIT_S, env=environment))
+        address = next(line for line in lines if "ws://" in line).split()[-1]
         connection = websocket.create_connection(
             f"{address}/session", LIMIT_S, suppress_origin=True, http_no_proxy=["*"]
         )
