@@ -16,14 +16,7 @@ from typing import Any
 from benchmarks.report import figure, run_benchmark, table
 
 SUPPORT_MODULES = {"dht_systems", "echo", "loopback", "report", "synthetic"}
-NEED_ARGUMENTS = {
-    "async_speed",
-    "call_cost",
-    "earlier_views",
-    "frame_rate",
-    "torrent_clients",
-    "trial_speed",
-}
+NEED_ARGUMENTS = {"call_cost", "torrent_clients"}
 """Benchmarks that compare with another checkout or environment."""
 
 MODULES = {path.stem for path in Path(__file__).parent.glob("[a-z]*.py")}

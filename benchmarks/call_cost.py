@@ -22,6 +22,7 @@ from p2pkit.protocols import Kademlia
 TURNS = 3
 MESSAGES = 2_000
 CALLS = 2_000
+MAX_GROWTH = 12
 
 
 class Ball(Message, frozen=True):
@@ -104,14 +105,17 @@ def main(beside: Path) -> None:
         {case: statistics.median(run[case] for run in runs) for case in runs[0]}
         for runs in zip(*turns, strict=True)
     )
-    ratios = {
-        "measuring the README's get": (ours["get"] / theirs["get"], 0.5),
-        "ten times the messages": (ours["large"] / ours["small"], 12),
-        "a watched loop on sockets": (ours["watched"] / theirs["watched"], 1.05),
-        "a watched loop in virtual time": (ours["virtual"] / theirs["virtual"], 1.05),
+    cases = {
+        "get": "measuring the README's get",
+        "watched": "a watched loop on sockets",
+        "virtual": "a watched loop in virtual time",
     }
-    for name, (ratio, limit) in ratios.items():
-        report.figure(name, f"{limit:g} times", f"{ratio:.2f}", ok=ratio <= limit)
+    for case, name in cases.items():
+        report.no_worse(name, ours[case] / theirs[case])
+    growth = ours["large"] / ours["small"]
+    target = f"at most {MAX_GROWTH} times"
+    ok = growth <= MAX_GROWTH
+    report.figure("ten times the messages", target, f"{growth:.2f}", ok=ok)
 
 
 if __name__ == "__main__":

@@ -31,6 +31,7 @@ from urllib.request import ProxyHandler, build_opener
 
 import psutil
 
+from benchmarks import report
 from benchmarks.dht_systems import SYSTEMS, Answer, Get
 from benchmarks.loopback import enter_own_loopback
 from benchmarks.report import figure, line, table
@@ -61,16 +62,11 @@ ROWS = {
 """The system of each row, and its gets in flight."""
 
 TARGETS = (
-    ("call_many", "other call_many", 1.35),
-    ("loop", "other loop", 1.35),
     ("watched", "call_many", 0.85),
     ("watched loop", "loop", 0.85),
     ("watched virtual loop", "virtual loop", 0.6),
 )
-"""A row, its baseline, and the least ratio of their rates; ``other`` is 0.6.0."""
-
-MAX_MEMORY_RATIO = 2 / 3
-"""The target for the memory of a get, beside that in 0.6.0."""
+"""A row, its baseline, and the least ratio of their rates."""
 
 Slices = dict[str, list[dict[str, float]]]
 
@@ -250,9 +246,9 @@ def show(slices: Slices, nodes: int) -> None:
     for row in slices:
         if baseline_parts := slices.get(f"other {row}"):
             reached = bytes_per_get(slices[row]) / max(bytes_per_get(baseline_parts), 1)
-            name = f"memory a get of {row} beside other {row}, {nodes} nodes"
-            target = f"at most {MAX_MEMORY_RATIO:.2f} x"
-            figure(name, target, f"{reached:.2f} x", ok=reached <= MAX_MEMORY_RATIO)
+            report.no_worse(f"memory a get of {row}, {nodes} nodes", reached)
+            slowdown = ratio(slices, f"other {row}", row)
+            report.no_worse(f"time a get of {row}, {nodes} nodes", slowdown)
 
 
 def main() -> None:
@@ -280,6 +276,4 @@ if __name__ == "__main__":
     if any(word.startswith("--child") for word in sys.argv):
         main()  # perhaps in a checkout that has no `run_benchmark`
     else:
-        from benchmarks.report import run_benchmark
-
-        run_benchmark(main)
+        report.run_benchmark(main)

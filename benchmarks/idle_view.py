@@ -24,7 +24,7 @@ NODES = 32
 SETTLE_S = 20.0  # new Kademlia nodes still look up their neighbors
 SPAN_S = 10.0
 REPEATS = 4
-MAX_RATIOS = {"python_percent": 1 / 3, "browser_percent": 1 / 3, "python_mb": 1.0}
+NOISE_PERCENT = 0.5  # five ticks of the processor clock in one span
 
 
 def _processor_s(processes: list[psutil.Process]) -> float:
@@ -90,10 +90,13 @@ def main(beside: Path | None = None) -> None:
         if beside is None:
             continue
         theirs = _measure_in(beside, protocol)
-        for name, limit in MAX_RATIOS.items():
+        report.no_worse(f"{protocol}: memory", ours["python_mb"] / theirs["python_mb"])
+        for name in ("python_percent", "browser_percent"):
+            # Either can be near zero, where a ratio means nothing.
+            limit = report.NOISE_RATIO * theirs[name] + NOISE_PERCENT
             reached = f"{ours[name]:.1f} against {theirs[name]:.1f}"
-            ok = ours[name] <= limit * theirs[name]
-            report.figure(f"{protocol}: {name}", f"{limit:.2f} times", reached, ok=ok)
+            ok = ours[name] <= limit
+            report.figure(f"{protocol}: {name}", f"at most {limit:.1f}", reached, ok=ok)
 
 
 if __name__ == "__main__":

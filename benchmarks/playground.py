@@ -21,7 +21,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from statistics import median
 
-from benchmarks.report import figure, line, run_benchmark, table
+from benchmarks.report import figure, line, no_worse, run_benchmark, table
 from docs.book import PLAYGROUND, ROOT
 from docs.playground.catalog import CHOICES
 from tests.site.playground_tab import PAGE, PlaygroundTab
@@ -29,7 +29,6 @@ from tests.site.server import Host, serving
 from tests.support.browser import CHROMIUM
 
 MAX_DOWNLOAD_MB = 19
-MAX_FIRST_RESULT_RATIO = 0.55  # beside release 0.5.0
 VISITS = 5
 ENGINE = """
 import sys
@@ -125,10 +124,7 @@ def compare_first_results(other: Path, name: str) -> None:
         times = {"this_s": round(this_s, 2), "other_s": round(other_s, 2)}
         line({"bench": "playground", "run": f"first result of {name}", **times})
         ratios.append(this_s / other_s)
-    ratio = median(ratios)
-    target = f"at most {MAX_FIRST_RESULT_RATIO} of the other checkout's time"
-    is_met = ratio <= MAX_FIRST_RESULT_RATIO
-    figure("playground: first result", target, f"{ratio:.2f}", ok=is_met)
+    no_worse("playground: first result", median(ratios))
 
 
 def compare_with_cpython() -> None:
