@@ -10,6 +10,7 @@ MAX_LATE_SHARE = 0.4
 """How late a node may act, as a share of its timeout or period. That allows for a
 poll each 0.1 s in the shortest timeout of the labs, 0.25 s. The handouts state it."""
 
+REACTION_S = 0.25  # how late a node may act in labs 3 and 4, as their handouts state
 PRECISION_S = 0.005  # verdicts show times with two decimals
 GRACE_STEPS = 10
 

@@ -624,6 +624,10 @@ def _is_copy(message: Any) -> bool:
     return isinstance(message, Tell) and message.body == RUMOR
 
 
+def _is_digest(message: Any) -> bool:
+    return isinstance(message, Digest)
+
+
 def _next_recipient(
     node: OneNode, case: Case, within_s: float, is_wanted: Callable[[Any], bool]
 ) -> Address | None:
@@ -922,7 +926,7 @@ def _check_large_difference(subject: Subject, case: Case) -> Finding:
         problem = f"for {shown(Digest(theirs))}: {', '.join(map(shown, wants))}"
     else:
         period_s = config_of(case).repair_s
-        peer = _next_recipient(node, case, period_s, lambda x: isinstance(x, Digest))
+        peer = _next_recipient(node, case, period_s, _is_digest)
         node._begin_case()
         want = Want(tuple(sorted(map(rumor_id, ours))))
         sent = node.hear(peer or 0, want) or _late_answer(subject, case, ours, want)
@@ -973,9 +977,7 @@ def _check_want(subject: Subject, node: OneNode, case: Case) -> Finding:
     """Answer the next digest with a request for one known and one unknown rumor."""
     node._begin_case()
     period_s = config_of(case).repair_s
-    peer = _next_recipient(
-        node, case, period_s, lambda message: isinstance(message, Digest)
-    )
+    peer = _next_recipient(node, case, period_s, _is_digest)
     want = Want((rumor_id(RUMOR), rumor_id(RUMOR_3)))
     wanted = node.hear(peer or 0, want)
     wanted = wanted or _late_answer(subject, case, [RUMOR, RUMOR_2], want)
@@ -1002,9 +1004,7 @@ def _late_answer(
         node = _new_node(subject, "Repair", case)
         for body in held:
             node.hear(0, Tell(body))
-        peer = _next_recipient(
-            node, case, 2 * period_s, lambda message: isinstance(message, Digest)
-        )
+        peer = _next_recipient(node, case, 2 * period_s, _is_digest)
         if peer and reply:
             node.hear(peer, reply)
         return wait_longer(node, MAX_LATE_SHARE * period_s)

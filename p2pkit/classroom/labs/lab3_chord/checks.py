@@ -17,7 +17,7 @@ from p2pkit.classroom.labs._advice import (
     advice_needs,
     first_advice_only,
 )
-from p2pkit.classroom.labs._deadlines import next_sent
+from p2pkit.classroom.labs._deadlines import REACTION_S, next_sent
 from p2pkit.classroom.labs._repeatable import same_run
 from p2pkit.classroom.labs._runs import (
     also_highest,
@@ -247,9 +247,6 @@ FAKE_PEERS = 12
 # A time step shorter than any timeout, and the number of steps in two rounds.
 STEP_S = 0.1
 STEPS = 20
-
-REACTION_S = 0.25
-"""How long a member that polls may take to act on a reply, as the handout states."""
 
 LATE_REPLY_S = 0.3
 """Longer than between two calls of `fix_fingers`, shorter than a lookup's timeout."""

@@ -12,7 +12,7 @@ from p2pkit.classroom.labs._advice import (
     advice_needs,
     first_advice_only,
 )
-from p2pkit.classroom.labs._deadlines import next_sent, wait_longer
+from p2pkit.classroom.labs._deadlines import REACTION_S, next_sent, wait_longer
 from p2pkit.classroom.labs._repeatable import same_run
 from p2pkit.classroom.labs._runs import (
     also_visible,
@@ -488,9 +488,6 @@ def _reply_ids(sent: list[Said]) -> list[int]:
 
 POPULATION = 60
 DATA = b"a card"
-
-REACTION_S = 0.25
-"""How long a node that polls may take to act on a lookup, as the handout states."""
 
 
 class FakeOverlay:

@@ -152,11 +152,13 @@ class Harness:
         sent = self.node.hear(target, wire.Ack(tag))
         return without_updates(sent or next_sent(self.node, wire.Ack, self.grace_s))
 
-    def answer_pings(self, seconds: float) -> None:
-        """Advance the clock by one step, and answer the pings in it."""
-        for packet in self.node.wait(seconds):
+    def answer_pings(self, seconds: float) -> list[Said]:
+        """Advance the clock, and then answer the pings; return what was sent before."""
+        sent = self.node.wait(seconds)
+        for packet in sent:
             if isinstance(packet.message, wire.Ping):
                 self.ack(packet)
+        return sent
 
 
 def _updates_in(sent: list[Said]) -> list[wire.News]:
@@ -762,10 +764,7 @@ def _check_later_suspicions(swim: type[Any], case: Case) -> Finding:
         updates: list[wire.News] = []
         periods = 2.5 + incarnation  # the second suspicion may take a period longer
         for _ in range(round(periods * harness.config.period_s / STEP_S)):
-            for sent in node.wait(STEP_S):
-                updates += getattr(sent.message, "news", ())
-                if isinstance(sent.message, wire.Ping):
-                    harness.ack(sent)
+            updates += _updates_in(harness.answer_pings(STEP_S))
         if wire.News(slow, "suspect", incarnation) not in updates:
             break
         incarnation += 1
