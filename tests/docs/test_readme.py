@@ -1,4 +1,4 @@
-"""The README's examples run, and it and the table of layers state true sizes."""
+"""The README's examples run, its sizes are true, and its map of folders is whole."""
 
 import re
 import subprocess
@@ -22,16 +22,23 @@ def test_the_size_of_the_listings_is_a_fair_rounding():
     assert int(stated) == pytest.approx(lines_of(LISTINGS), rel=0.1)
 
 
+def test_the_sizes_of_kit_and_addons_are_fair_roundings():
+    (stated,) = re.findall(r"of ([\d,]+) lines of Python, with \S+ of ([\d,]+)", TEXT)
+    kit = sum(lines_of((tree.PACKAGE / name).rglob("*.py")) for name in tree.KIT)
+    addons = lines_of(tree.PACKAGE.rglob("*.py")) - kit
+
+    sizes = [int(size.replace(",", "")) for size in stated]
+    assert sizes == pytest.approx([kit, addons], rel=0.1)
+
+
 @pytest.mark.parametrize("page", ["README.md", "docs/architecture.md"])
-def test_the_table_of_parts_has_every_package_and_fair_roundings(page):
+def test_the_table_of_parts_has_every_package(page):
     text = (tree.ROOT / page).read_text("utf-8")
     packages = [path.parent.name for path in tree.PACKAGE.glob("*/__init__.py")]
     listed = []
 
-    for part, cell, stated in re.findall(r"\| (kit|add-on) \| (.*?) \| (.*?) \|", text):
+    for part, cell in re.findall(r"\| (kit|add-on) \| (.*?) \|", text):
         names = re.findall(r"\w+", cell)
-        lines = sum(lines_of((tree.PACKAGE / name).rglob("*.py")) for name in names)
-        assert int(stated.replace(",", "")) == pytest.approx(lines, rel=0.1), cell
         assert {name in tree.KIT for name in names} == {part == "kit"}, cell
         listed += names
 
