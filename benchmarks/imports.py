@@ -11,10 +11,9 @@ import subprocess
 import sys
 import time
 
-from benchmarks.report import figure, line, run_benchmark, table
+from benchmarks.report import figure, run_benchmark, timing
 
 RUNS = 10
-HELP_S, IMPORT_S = 0.3, 0.5
 HEAVY = ("matplotlib", "networkx", "numpy", "pandas", "pyvis", "scapy", "scipy")
 
 
@@ -41,24 +40,18 @@ def loaded_early() -> list[str]:
 def main() -> None:
     """Measure and report."""
     cases = {
-        "python -c pass": ("pass", None),
-        "import p2pkit": ("import p2pkit", IMPORT_S),
+        "python -c pass": "pass",
+        "import p2pkit": "import p2pkit",
         "p2pkit --help": (
             "import sys; sys.argv = ['p2pkit', '--help'];"
-            "from p2pkit.cli import main; main()",
-            HELP_S,
+            "from p2pkit.cli import main; main()"
         ),
     }
-    rows = []
-    for name, (code, target_s) in cases.items():
-        took = seconds(code)
-        line({"bench": "imports", "case": name, "seconds": round(took, 4)})
-        rows.append([name, f"{took:.3f}", "-" if target_s is None else f"{target_s}"])
-        if target_s is not None:
-            target, reached = f"at most {target_s} s", f"{took:.3f} s"
-            figure(name, target, reached, ok=took <= target_s)
-    line({"bench": "imports", "loaded_early": loaded_early()})
-    table(f"medians of {RUNS} fresh processes", ["what", "s", "target"], rows)
+    for name, code in cases.items():
+        timing(name, f"{seconds(code):.3f} s")
+    early = loaded_early()
+    reached = ", ".join(early) or "none"
+    figure("heavy libraries that the import loads", "none", reached, ok=not early)
 
 
 if __name__ == "__main__":

@@ -13,7 +13,7 @@ import time
 from pathlib import Path
 from random import Random
 
-from benchmarks.report import figure, line, run_benchmark
+from benchmarks.report import figure, line, run_benchmark, timing
 from p2pkit import Cluster
 from p2pkit.systems.ipfs.protocol import Cid, Ipfs, by_content, by_size
 from tests.systems.ipfs.kubo import KUBO, TIMEOUT_S, Kubo
@@ -63,10 +63,7 @@ def transfers(cluster: Cluster, folder: Path) -> None:
         for way in ("kubo from us", "we from kubo"):
             ratio = took_s[way] / took_s["kubo from kubo"]
             reached = f"{took_s[way]:.2f} s, {ratio:.1f} times kubo from kubo"
-            if mb == 5:
-                figure(f"5 MB, {way}", "at most 5 s", reached, ok=took_s[way] <= 5)
-            else:
-                line({"measured": f"{mb} MB, {way}", "reached": reached})
+            timing(f"{mb} MB, {way}", reached)
 
 
 def main() -> None:

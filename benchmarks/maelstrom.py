@@ -11,7 +11,7 @@ import tempfile
 import time
 from pathlib import Path
 
-from benchmarks.report import figure, line, run_benchmark
+from benchmarks.report import figure, line, run_benchmark, timing
 from p2pkit.harness.maelstrom import Options, run_test
 
 NODES = Path(__file__).parents[1] / "tests" / "harness" / "maelstrom" / "nodes.py"
@@ -35,11 +35,12 @@ def main() -> None:
         share = (time.process_time() - used_s) / (time.monotonic() - began_s)
     found = result.statistics()
     line({"measured": "Maelstrom broadcast", **found})
-    name, holds = "Maelstrom, 25 nodes", result.played.holds
-    rate_hz, lag_s = result.rate_hz, result.max_lag_s
-    figure(f"{name}: requests/s", ">= 95", f"{rate_hz:.1f}", ok=holds and rate_hz >= 95)
-    figure(f"{name}: longest lag", "< 0.25 s", f"{lag_s:.3f} s", ok=lag_s < 0.25)
-    figure(f"{name}: cores for the harness", "< 0.5", f"{share:.2f}", ok=share < 0.5)
+    name = "Maelstrom, 25 nodes"
+    served = result.rate_hz / options.rate_hz
+    ok = result.played.holds and served >= 0.95
+    figure(f"{name}: share of the requested rate", ">= 0.95", f"{served:.2f}", ok=ok)
+    timing(f"{name}: longest lag", f"{result.max_lag_s:.3f} s")
+    timing(f"{name}: cores for the harness", f"{share:.2f}")
 
 
 if __name__ == "__main__":

@@ -6,6 +6,9 @@ packet includes all lazy initialization; importing scapy, once per process, is r
 separately. The large file resembles a third-party capture of peer traffic. Not
 measured: the first DNS, ARP or IPv6 packet of such a file loads all other scapy layers,
 which takes a second.
+
+Without a note, a packet gets the protocol that the capture's table gives it, which can
+depend on other packets. So the first one may take about as long as that table.
 """
 
 from __future__ import annotations
@@ -24,9 +27,16 @@ from benchmarks import packets as many
 from benchmarks.report import figure, line, run_benchmark
 from p2pkit.observe.capture import Packets, packets
 
-MAX_MS = 50.0
+MAX_TABLE_RATIO = 1.5
+MAX_GROWTH = 2
 SAMPLE_SIZE = 200
 LARGE = 200_000
+
+TIME_TABLE = """
+import sys, timeit
+from p2pkit.observe.capture import Packets
+print(1000 * timeit.timeit(Packets.open(sys.argv[1]).table, number=1))
+"""
 
 
 def measure(path: Path) -> dict[str, float]:
@@ -55,30 +65,40 @@ def measure(path: Path) -> dict[str, float]:
 
 
 def in_a_fresh_process(path: Path) -> dict[str, float]:
-    """Run `measure` in a fresh process, where nothing is imported yet."""
+    """Run `measure` in a fresh process, where nothing is imported yet; print it."""
     command = [sys.executable, "-m", "benchmarks.one_packet", str(path)]
     done = subprocess.run(command, capture_output=True, text=True, check=True)
     found: dict[str, float] = json.loads(done.stdout)
+    line({"benchmark": "one_packet", "capture": path.stem, **found})
     return found
 
 
+def write_capture(folder: str, count: int) -> Path:
+    """Write a capture of `count` packets, without a note."""
+    path = Path(folder, f"{count}.pcapng")
+    many.PACKETS = count
+    many.write_file(path)
+    return path
+
+
+def at_most(name: str, limit: float, ratio: float) -> None:
+    """Report a ratio against its limit."""
+    figure(name, f"at most {limit:g} times", f"{ratio:.2f}", ok=ratio <= limit)
+
+
 def main() -> None:
-    """Measure each capture, and report the slowest packet."""
-    slowest = 0.0
+    """Measure each capture, and compare the large one with its table and its tenth."""
+    for name in packets.names():
+        in_a_fresh_process(packets.sample_path(name))
     with tempfile.TemporaryDirectory() as folder:
-        large = Path(folder, "large.pcapng")
-        many.PACKETS = LARGE
-        many.write_file(large)
-        for path in [*map(packets.sample_path, packets.names()), large]:
-            found = in_a_fresh_process(path)
-            line({"benchmark": "one_packet", "capture": path.stem, **found})
-            slowest = max(slowest, found["first"], found["slowest_shown"])
-    figure(
-        "one packet of a capture, dissected and shown",
-        f"{MAX_MS:g} ms",
-        f"at most {slowest:.1f} ms",
-        ok=slowest <= MAX_MS,
-    )
+        tenth = in_a_fresh_process(write_capture(folder, LARGE // 10))
+        path = write_capture(folder, LARGE)
+        large = in_a_fresh_process(path)
+        command = [sys.executable, "-c", TIME_TABLE, str(path)]
+        table_ms = float(subprocess.check_output(command))
+    at_most("first packet, over the table", MAX_TABLE_RATIO, large["first"] / table_ms)
+    growth = large["shown"] / tenth["shown"]
+    at_most("later packets, over a tenth of the size", MAX_GROWTH, growth)
 
 
 if __name__ == "__main__":

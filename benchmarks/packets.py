@@ -23,7 +23,7 @@ from p2pkit.protocols.kademlia.krpc import write
 
 PACKETS = 1_000_000
 RUNS = 3
-MAX_S = 3.0
+MIN_SPEEDUP = 65  # over scapy: 3 s for the file, where scapy takes 200 s
 SAMPLE = 2_000
 """Packets that scapy dissects: it takes some 0.2 ms for each."""
 
@@ -150,10 +150,10 @@ def main() -> None:
             "times_faster": round(scapy_s / (took_s / PACKETS)),
         }
     )
-    is_met = took_s <= MAX_S
+    is_met = took_s * MIN_SPEEDUP <= scapy_s * PACKETS
     figure(
         f"{PACKETS:,} packets to a table with types of messages",
-        f"{MAX_S:g} s",
+        f"{MIN_SPEEDUP} times as fast as scapy",
         f"{took_s:.2f} s (scapy: {scapy_s * PACKETS:.0f} s)",
         ok=is_met,
     )

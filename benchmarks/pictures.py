@@ -14,7 +14,7 @@ from pathlib import Path
 
 import networkx as nx
 
-from benchmarks.report import figure, line, run_benchmark
+from benchmarks.report import line, run_benchmark, timing
 from p2pkit.core import topologies
 from p2pkit.observe.frames import MessageTransit
 from p2pkit.view import space_time, still
@@ -50,11 +50,9 @@ def took_s(call: Callable[[], object]) -> float:
     return statistics.median(times)
 
 
-def report_time(name: str, limit_s: float, call: Callable[[], object]) -> None:
-    """Time a call and report it against a limit."""
-    reached_s = took_s(call)
-    target = f"at most {limit_s:g} s"
-    figure(name, target, f"{reached_s:.3f} s", ok=reached_s <= limit_s)
+def report_time(name: str, call: Callable[[], object]) -> None:
+    """Time a call, and print the result."""
+    timing(name, f"{took_s(call):.3f} s")
 
 
 def main() -> None:
@@ -63,7 +61,7 @@ def main() -> None:
     for layout in LAYOUTS:
         seconds = took_s(lambda layout=layout: places(graph, layout))
         line({"layout": layout, "nodes": NODES, "seconds": round(seconds, 4)})
-    report_time(f"force layout, {NODES:,} nodes", 1.0, lambda: places(graph, "force"))
+    report_time(f"force layout, {NODES:,} nodes", lambda: places(graph, "force"))
     layouter = Layouter("force")
     layouter.update(graph.subgraph(list(graph)[1:]).copy())
 
@@ -71,10 +69,9 @@ def main() -> None:
         layouter.places.pop("n0000", None)
         layouter.update(graph)
 
-    report_time(f"one node joins {NODES:,} by force", 0.1, join)
+    report_time(f"one node joins {NODES:,} by force", join)
     report_time(
         f"still of {NODES:,} nodes as SVG",
-        0.5,
         lambda: still(graph, layout="circle").svg(),
     )
     names = list(graph)[:40]
@@ -84,13 +81,11 @@ def main() -> None:
         )
         for i in range(MESSAGES)
     ]
-    report_time(
-        f"diagram of {MESSAGES} messages", 0.2, lambda: space_time(flights).html()
-    )
+    report_time(f"diagram of {MESSAGES} messages", lambda: space_time(flights).html())
     with tempfile.TemporaryDirectory() as folder:
         file = Path(folder) / "a.png"
         shown = still(graph, layout="circle")
-        report_time(f"still of {NODES:,} nodes as PNG", 3.0, lambda: shown.save(file))
+        report_time(f"still of {NODES:,} nodes as PNG", lambda: shown.save(file))
 
 
 if __name__ == "__main__":

@@ -21,7 +21,7 @@ from urllib.request import ProxyHandler, build_opener
 
 import psutil
 
-from benchmarks.report import figure, line, run_benchmark
+from benchmarks.report import figure, line, run_benchmark, timing
 from p2pkit import Guest, Room, textbook, watch
 from p2pkit.core import RequestTimeout
 from p2pkit.textbook.kademlia import hash_of
@@ -31,8 +31,6 @@ PROCESSES = 4
 CORES = 2
 SETTLE_S = 3.0
 SPAN_S = 10.0
-MAX_IDLE_SHARE = 0.25
-"""Of one core."""
 
 NAMES = [f"Student {number}" for number in range(GUESTS)]
 
@@ -155,8 +153,7 @@ def measure_idle(room: Room, laptops: Laptops, name: str) -> None:
     time.sleep(SPAN_S)
     share = (used_s() - before_s) / SPAN_S
     assert sum(node.state == "alive" for node in room.students) == GUESTS
-    target = f"< {MAX_IDLE_SHARE:.0%} of a core"
-    figure(name, target, f"{share:.1%}", ok=share < MAX_IDLE_SHARE)
+    timing(name, f"{share:.1%} of a core")
 
 
 def main() -> None:

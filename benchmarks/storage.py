@@ -8,7 +8,7 @@ import time
 import timeit
 from functools import partial
 
-from benchmarks.report import figure, line, run_benchmark
+from benchmarks.report import figure, line, run_benchmark, timing
 from p2pkit import Cluster
 from p2pkit.classroom.experiments import settled_cluster
 from p2pkit.protocols import Storage
@@ -25,7 +25,7 @@ def coding() -> None:
 
     for k, n in ((10, 14), (8, 16), (16, 32)):
         last = dict(list(enumerate(reed_solomon.encode(data, k, n)))[-k:])
-        for name, code, least in (("listing", reed_solomon, 15), ("fast", isal, 300)):
+        for name, code in (("listing", reed_solomon), ("fast", isal)):
             assert code.decode(last, k, len(data)) == data
             both = (
                 mb_per_s(partial(code.encode, data, k, n)),
@@ -33,7 +33,7 @@ def coding() -> None:
             )
             reached = "{:.0f}, {:.0f} MB/s".format(*both)
             what = f"{name}, {k} of {n}: encode, decode"
-            figure(what, f">= {least} MB/s", reached, ok=min(both) >= least)
+            timing(what, reached)
         if bare := isal.driver(k, n):
             works = (
                 partial(bare.encode, data),

@@ -9,7 +9,8 @@ from typing import Any
 from benchmarks.report import figure, run_benchmark
 from p2pkit.harness import sweep
 
-MIN_SPEEDUP, MAX_CACHED_S = 1.7, 1.0
+MIN_SPEEDUP = 1.7
+MIN_CACHE_SPEEDUP = 40
 
 
 def compute(seed: int, k: int) -> int:
@@ -36,8 +37,10 @@ def main() -> None:
     reached = f"{one_s / two_s:.2f} times ({one_s:.1f} s, {two_s:.1f} s)"
     target, ok = f"at least {MIN_SPEEDUP} times", one_s >= MIN_SPEEDUP * two_s
     figure("sweep on two cores against one", target, reached, ok=ok)
-    target, ok = f"under {MAX_CACHED_S:g} s", cached_s < MAX_CACHED_S
-    figure("sweep from its cache", target, f"{cached_s:.2f} s", ok=ok)
+    target = f"at least {MIN_CACHE_SPEEDUP} times"
+    reached = f"{one_s / cached_s:.0f} times ({cached_s:.2f} s)"
+    ok = one_s >= MIN_CACHE_SPEEDUP * cached_s
+    figure("sweep from its cache against one core", target, reached, ok=ok)
 
 
 if __name__ == "__main__":
