@@ -13,7 +13,7 @@ import logging
 import os
 import subprocess
 import sys
-import tarfile
+import zipfile
 from collections.abc import Iterator
 from itertools import product
 from pathlib import Path
@@ -63,10 +63,11 @@ def run_cell(
 
 def run_release(commit: str) -> list[Row]:
     """Return the rows of a release, for the same command line."""
-    archive = subprocess.check_output(["git", "archive", commit, "p2pkit"], cwd=ROOT)
+    export = ["git", "archive", "--format=zip", commit, "p2pkit"]
+    archive = subprocess.check_output(export, cwd=ROOT)
     with TemporaryDirectory() as folder:
-        with tarfile.open(fileobj=io.BytesIO(archive)) as files:
-            files.extractall(folder, filter="data")
+        with zipfile.ZipFile(io.BytesIO(archive)) as files:
+            files.extractall(folder)
         command = [sys.executable, __file__, *sys.argv[1:], "--against"]
         environment = os.environ | {"PYTHONPATH": f"{folder}{os.pathsep}{ROOT}"}
         output = subprocess.check_output(command, env=environment, text=True)
