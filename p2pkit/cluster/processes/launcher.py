@@ -190,7 +190,8 @@ class SpawnLauncher:
 
     def signal(self, host: int, name: str) -> Future[None]:
         """Kill, pause or resume a host; the last two need POSIX signals."""
-        for (owner, _), process in self._running.items():
+        # The controller's thread removes a host as soon as it has exited.
+        for (owner, _), process in self._running.copy().items():
             if owner == host and name == "kill":
                 process.kill()
             elif owner == host:

@@ -403,6 +403,37 @@ def test_hosts_can_be_spawned_where_there_is_no_fork() -> None:
         assert len(cluster.alive) == 2
 
 
+class SlowKillLauncher(SpawnLauncher):
+    """Its kills return only after the controller's thread has seen the exit."""
+
+    def __init__(self):
+        self.has_seen_exit = threading.Event()
+
+    def _spawn(self, identity):
+        process = super()._spawn(identity)
+        kill = process.kill
+
+        def kill_and_wait():
+            kill()
+            assert self.has_seen_exit.wait(30)
+
+        process.kill = kill_and_wait
+        return process
+
+    def deaths(self):
+        if exits := super().deaths():
+            self.has_seen_exit.set()
+        return exits
+
+
+@pytest.mark.slow
+def test_a_spawned_host_may_exit_before_its_kill_returns() -> None:
+    with Cluster(Pinger, nodes=2, processes=2, launcher=SlowKillLauncher()) as cluster:
+        cluster.kill(0)
+
+        assert [node.name for node in cluster.alive] == ["n01"]
+
+
 @pytest.mark.slow
 def test_hosts_import_no_heavy_packages(each_alone: Cluster) -> None:
     loaded = set(each_alone[0].loaded())
