@@ -101,10 +101,10 @@ def dht_edit(*values):
     ("name", "index", "holds", "effect"),
     [
         dht_edit("kademlia", 0, False, "closest alive nodes hold aaf4c61d” fails"),
-        dht_edit("kademlia", 1, True, "put takes"),
-        dht_edit("kademlia", 2, False, "get returns None instead of “hello”"),
+        dht_edit("kademlia", 1, True, "get takes"),
+        dht_edit("kademlia", 2, False, "get returns nothing instead of “hello”"),
         dht_edit("chord", 0, True, "costs 10 messages instead of 8"),
-        dht_edit("chord", 1, True, "put asks 17 nodes"),
+        dht_edit("chord", 1, True, "put reaches 17 nodes"),
         dht_edit("chord", 2, False, "closest alive nodes hold aaf4c61d” fails"),
         ("gossip", 0, True, "reaches 10 nodes instead of 12"),
         ("gossip", 1, True, "reaches 1 node instead of 12"),
