@@ -90,6 +90,7 @@ class Interpreter(Protocol):
         super().__init__(ctx, config)
         self._lock = Lock()
         self._sent, self._received = [], []
+        self._one_way = []
 
     def load(self, blocks, peers, index):
         self._blocks, self._index = blocks, index
@@ -108,6 +109,10 @@ class Interpreter(Protocol):
     def notes(self):
         return self._sent, self._received
 
+    def one_way(self):
+        """Return the call and the target of each `Note` that the node has sent."""
+        return self._one_way
+
     async def run(self, call, block):
         await self._run(call, [0], block)
 
@@ -118,6 +123,7 @@ class Interpreter(Protocol):
             delay_s = delay * self.config.pace
             if kind == "send":
                 note = Note(*self._stamp(call, chain, targets[0]), inner)
+                self._one_way.append((call, targets[0]))
                 self.ctx.send(self._peers[targets[0]], note)
             elif kind == "ask":
                 chain = await self._ask(call, chain, targets[0], inner)
@@ -208,6 +214,17 @@ def truth(cluster, call):
         for owner, number, source, target, hop in sent
         if owner == call
     )
+
+
+def looks_like_gossip(cluster, call):
+    """Return whether the target of a call's `Note` sent one for other work.
+
+    From outside, that may be a round that carries the call on, so its cost may be
+    given as a lower bound.
+    """
+    sent = [node.one_way() for node in cluster]
+    targets = {target for notes in sent for owner, target in notes if owner == call}
+    return any(owner != call for target in targets for owner, _ in sent[target])
 
 
 def disturb(cluster, seed, pace):

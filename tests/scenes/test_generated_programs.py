@@ -4,7 +4,15 @@ import pytest
 
 from p2pkit import Cluster, measure_cost
 from p2pkit.scenes.director import director
-from tests.scenes.generated_programs import Witness, disturb, load, seeds, told, truth
+from tests.scenes.generated_programs import (
+    Witness,
+    disturb,
+    load,
+    looks_like_gossip,
+    seeds,
+    told,
+    truth,
+)
 from tests.scenes.stories import watched
 
 
@@ -52,11 +60,13 @@ def test_the_cost_has_the_programs_packets(seeds):
             other.result(60)
             cluster.advance(1)  # time for any message that the count has missed
             expected = truth(cluster, "first")
+            is_ambiguous = looks_like_gossip(cluster, "first")
 
         payloads = [bytes(packet) for packet in cost.packets]
         assert len(payloads) == sum(not is_lost for *_, is_lost in expected), seed
         assert all(b"first" in payload for payload in payloads), seed
-        assert not (expected and cost.is_lower_bound), seed
+        assert is_ambiguous or not cost.is_lower_bound, seed
+        assert "Incomplete" not in repr(cost), seed
         if expected:
             assert told(story) == expected, seed
             assert story.cost.parts == cost.parts

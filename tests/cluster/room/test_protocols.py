@@ -23,7 +23,15 @@ from p2pkit.scenes.director import director
 from tests.classroom.labs.solutions import COURSE
 from tests.classroom.labs.solved_classes import NODES, names_of, solved
 from tests.cluster.room.hall import hall_of
-from tests.scenes.generated_programs import Witness, disturb, load, seeds, told, truth
+from tests.scenes.generated_programs import (
+    Witness,
+    disturb,
+    load,
+    looks_like_gossip,
+    seeds,
+    told,
+    truth,
+)
 from tests.scenes.stories import final_report
 from tests.support.sizes import large
 
@@ -181,9 +189,11 @@ def test_a_guests_call_has_the_programs_messages_hops_and_losses(seeds):
             other.result(60)
             room.advance(1)  # time for any message that the count has missed
             expected = truth(room, "first")
+            is_ambiguous = looks_like_gossip(room, "first")
 
         assert len(cost.packets) == sum(not is_lost for *_, is_lost in expected), seed
-        assert not (expected and cost.is_lower_bound), seed
+        assert is_ambiguous or not cost.is_lower_bound, seed
+        assert "Incomplete" not in repr(cost), seed
         assert (told(story) if story else []) == expected, seed
 
 
