@@ -52,11 +52,12 @@ def content(size):
 
 
 def until(condition):
-    """Poll slowly, because most conditions start a process."""
+    """Return the first true result; poll slowly, as conditions start processes."""
     deadline_s = monotonic() + LIMIT_S
-    while not condition():
+    while not (result := condition()):
         assert monotonic() < deadline_s, f"did not hold within {LIMIT_S} s"
         Event().wait(0.5)
+    return result
 
 
 class Amule:
@@ -81,7 +82,6 @@ class Amule:
         lab.stack.enter_context(daemon)
         lab.stack.callback(daemon.kill)
         self.env = env
-        until(lambda: "Succeeded" in self.run("status"))
         until(lambda: len(self.shared()) == len(files))
         if not log_in:
             return
@@ -92,11 +92,20 @@ class Amule:
         until(lambda: "with HighID" in self.run("status"))
 
     def run(self, command):
+        """Give the daemon a command, and return its output.
+
+        On a busy machine, amulecmd loses about 1 in 25 logins at its own daemon, and
+        then exits without having sent the command.
+        """
+        return until(lambda: self._output_if_logged_in(command))
+
+    def _output_if_logged_in(self, command):
         line = ["amulecmd", "-h", "127.0.0.1", "-p", str(self.control), "-P", "test"]
         done = subprocess.run(
             [*line, "-c", command], env=self.env, capture_output=True, timeout=LIMIT_S
         )
-        return done.stdout.decode(errors="replace")
+        output = done.stdout.decode(errors="replace")
+        return output if "Succeeded" in output else None
 
     def shared(self):
         """Return the hash of each shared file, by name."""

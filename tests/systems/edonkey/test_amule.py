@@ -15,8 +15,6 @@ pytestmark = pytest.mark.sockets
 
 # The last two take minutes: aMule publishes its files a minute after its start.
 # CI runs only the first, because the others sometimes stall; see docs/edonkey.md.
-# On an overloaded machine about 1 login in 20 also gets no high id, and 1 search in 10
-# no result; the cause is unknown.
 @pytest.mark.slow
 @pytest.mark.parametrize(
     "scenario",
