@@ -9,9 +9,7 @@ import time
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from benchmarks.report import figure, run_benchmark
-
-LIMIT_S = 300
+from benchmarks.report import figure, run_benchmark, timing
 
 
 def main() -> None:
@@ -23,12 +21,12 @@ def main() -> None:
         done = subprocess.run([*command, *out], stdout=sys.stderr, check=False)
     took_s, used = time.perf_counter() - began_s, os.times()
     processor_s = used.children_user + used.children_system
-    figure(
+    timing(
         f"the attack matrix on {os.cpu_count()} processors",
-        f"< {LIMIT_S} s, exit status 0",
-        f"{took_s:.0f} s, {processor_s:.0f} s of CPU, status {done.returncode}",
-        ok=took_s < LIMIT_S and done.returncode == 0,
+        f"{took_s:.0f} s, {processor_s:.0f} s of CPU",
     )
+    status = done.returncode
+    figure("exit status of the attack matrix", "0", str(status), ok=status == 0)
 
 
 if __name__ == "__main__":

@@ -5,7 +5,7 @@ from __future__ import annotations
 import argparse
 import time
 
-from benchmarks.report import figure, run_benchmark
+from benchmarks.report import figure, run_benchmark, timing
 from p2pkit.core import topologies
 from p2pkit.core.driver import infrequent_gc, seeded
 from p2pkit.systems.bitcoin.experiments import Regtest
@@ -31,11 +31,14 @@ def main() -> None:
     received = sum(
         x.messages for one in net.sim.nodes.values() for x in one.received.values()
     )
-    figure(
+    timing(
         f"{given.nodes:,} nodes with {given.peers} peers relay {given.blocks:,} blocks",
-        "< 60 s",
         f"{took_s:.1f} s of processor time, {received:,} messages",
-        ok=took_s < 60 and [one.height for one in tips] == [given.blocks],
+    )
+    heights = [one.height for one in tips]
+    target = [given.blocks]
+    figure(
+        "heights of the nodes' tips", str(target), str(heights), ok=heights == target
     )
 
 

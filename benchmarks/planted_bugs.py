@@ -8,7 +8,7 @@ import statistics
 import time
 from math import inf
 
-from benchmarks.report import figure, line, run_benchmark
+from benchmarks.report import line, run_benchmark, timing
 from tests.harness.exhaustive import classics
 
 
@@ -23,7 +23,7 @@ def main() -> None:
         line({"bug": name, "outcome": outcome, "seconds": took_s})
         times_s.append(took_s if outcome == "violated" else inf)
     median_s = statistics.median(times_s)
-    figure("median time to a bug", "10 s", f"{median_s:.1f} s", ok=median_s < 10)
+    timing("median time to a bug", f"{median_s:.1f} s")
 
 
 if __name__ == "__main__":

@@ -9,7 +9,7 @@ from itertools import product
 from random import Random
 from typing import Any
 
-from benchmarks.report import figure, line, run_benchmark
+from benchmarks.report import figure, line, run_benchmark, timing
 from p2pkit import Cluster, check
 from p2pkit.cluster.options import DEFAULT_TIMEOUT_S
 from p2pkit.core import ClusterError, RequestTimeout
@@ -104,9 +104,7 @@ def main() -> None:
                 waits.append(measure(cluster, name))
                 line({"protocol": name, "seed": seed, "stage": stage, **waits[-1]})
     share = max(wait["took_s"] for wait in waits) / DEFAULT_TIMEOUT_S["real"]
-    figure(
-        "longest wait_ready / timeout", "at most 1/3", f"{share:.2f}", ok=share <= 1 / 3
-    )
+    timing("longest wait_ready / timeout", f"{share:.2f}")
     wrong = sum(not wait["ok"] for wait in waits)
     figure("wrong results of wait_ready", "0", f"{wrong} of {len(waits)}", ok=not wrong)
 

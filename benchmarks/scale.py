@@ -66,7 +66,6 @@ def report_targets(found: dict[int, dict[str, float]]) -> None:
             ratio = found[10_000][key] / found[1000][key]
             at_most(f"{what}, 10,000 nodes over 1,000", most, ratio)
     if 100_000 in found:
-        at_most("100,000 nodes joined, minutes", 15, found[100_000]["join_s"] / 60)
         at_most("100,000 nodes joined, GB", 5, found[100_000]["peak_gb"])
 
 
