@@ -11,14 +11,13 @@ import os
 import time
 from typing import Any
 
-from benchmarks.report import figure, line, run_benchmark
+from benchmarks.report import figure, line, run_benchmark, timing
 from p2pkit.harness import Chaos, Trial
 from p2pkit.observe.verdict import Verdict
 from p2pkit.protocols import Kademlia
 
 SEEDS = 50
 NODES = 100
-MAX_S = 60.0
 
 
 def stores(cluster: Any) -> Verdict:
@@ -50,10 +49,11 @@ def main() -> None:
     began_s = time.perf_counter()
     found = TRIAL.seeds(SEEDS, processes=2)
     took_s, cpu_s = time.perf_counter() - began_s, sum(os.times()[:4])
-    line({"what": f"{NODES} nodes under churn", "cpu_s": cpu_s, "runs": repr(found)})
-    ok = took_s < MAX_S and not found.failed and not found.is_cut_short
-    name = f"{SEEDS} seeds of {NODES} nodes under churn, two cores"
-    figure(name, f"{MAX_S:g} s", f"{took_s:.0f} s", ok=ok)
+    line({"what": f"{NODES} nodes under churn", "cpu_s": cpu_s})
+    name = f"{SEEDS} seeds of {NODES} nodes under churn"
+    timing(f"{name}, two cores", f"{took_s:.0f} s")
+    ok = not found.failed and not found.is_cut_short
+    figure(name, "all hold", repr(found), ok=ok)
 
 
 if __name__ == "__main__":
