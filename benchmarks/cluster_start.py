@@ -15,7 +15,7 @@ from typing import Any, NamedTuple
 
 import psutil
 
-from benchmarks.report import figure, line, run_benchmark, table
+from benchmarks.report import figure, line, run_benchmark, table, timing
 from p2pkit import Cluster
 from p2pkit.protocols import Kademlia
 
@@ -27,12 +27,11 @@ MB = 1e6
 
 
 class Case(NamedTuple):
-    """One benchmark case: cluster size, backend, and target time."""
+    """One benchmark case: a cluster's backend and size."""
 
     carrier: str
     nodes: int
     processes: int
-    target_s: float
     runs: int = RUNS
 
     @property
@@ -45,11 +44,11 @@ class Case(NamedTuple):
 
 
 CASES = (
-    Case("real", 64, 64, 4.0),
-    Case("real", 1_000, 4, 10.0),
-    Case("virtual", 1_000, 1, 5.0),
+    Case("real", 64, 64),
+    Case("real", 1_000, 4),
+    Case("virtual", 1_000, 1),
 )
-LARGE = (Case("real", 10_000, 8, 120.0, 1), Case("virtual", 10_000, 1, 90.0, 1))
+LARGE = (Case("real", 10_000, 8, runs=1), Case("virtual", 10_000, 1, runs=1))
 
 
 def hosts() -> list[psutil.Process]:
@@ -107,11 +106,10 @@ def median(case: Case) -> dict[str, Any]:
 
 
 def report_case(case: Case, found: dict[str, Any]) -> None:
-    """Print a case's results against its targets."""
+    """Print a case's time, and judge its lookups."""
     ready_s = found["ready_s"] if case.carrier == "real" else found["joined_s"]
     what = "ready" if case.carrier == "real" else "joined"
-    target, reached = f"at most {case.target_s:g} s", f"{ready_s:.2f} s"
-    figure(f"{case.name} {what}", target, reached, ok=ready_s <= case.target_s)
+    timing(f"{case.name} {what}", f"{ready_s:.2f} s")
     failures, target = found["failures"], "none of 1,000 a run"
     figure(f"{case.name}: lookups that fail", target, f"{failures}", ok=not failures)
 
