@@ -8,7 +8,7 @@ import statistics
 import time
 from math import inf
 
-from benchmarks.report import line, run_benchmark, timing
+from benchmarks.report import figure, line, run_benchmark, timing
 from tests.harness.exhaustive import classics
 
 
@@ -24,6 +24,9 @@ def main() -> None:
         times_s.append(took_s if outcome == "violated" else inf)
     median_s = statistics.median(times_s)
     timing("median time to a bug", f"{median_s:.1f} s")
+    found_count = len(times_s) - times_s.count(inf)
+    reached = f"{found_count} of {len(times_s)}"
+    figure("planted bugs found", "more than half", reached, ok=median_s < inf)
 
 
 if __name__ == "__main__":

@@ -1,10 +1,11 @@
 """The benchmarks import only names that exist, and fail when they miss a target."""
 
 import ast
+from types import SimpleNamespace
 
 import pytest
 
-from benchmarks import report
+from benchmarks import planted_bugs, report
 from tests.repository import tree
 
 
@@ -31,3 +32,12 @@ def test_only_a_missed_target_fails_a_benchmark(monkeypatch):
         report.run_benchmark(lambda: report.figure("lookup", "2 s", "3 s", ok=False))
 
     assert caught.value.code == "MISSED lookup: reached 3 s; the target is 2 s"
+
+
+def test_an_explorer_that_finds_no_planted_bug_fails_its_benchmark(monkeypatch):
+    blind_trial = SimpleNamespace(explore=lambda: SimpleNamespace(outcome="holds"))
+    monkeypatch.setattr(planted_bugs.classics, "trial", lambda *_: blind_trial)
+    monkeypatch.setattr(report, "_missed", [])
+
+    with pytest.raises(SystemExit, match="planted bugs found: reached 0 of"):
+        report.run_benchmark(planted_bugs.main)
