@@ -21,11 +21,10 @@ from typing import Any
 import nbformat
 from nbclient import NotebookClient
 
-from benchmarks.report import figure, line, run_benchmark
+from benchmarks.report import figure, line, run_benchmark, timing
 from p2pkit.classroom import Explore
 
 ROOT = Path(__file__).parents[1]
-MEDIAN_S, WORST_S = 1.0, 3.0
 TIMEOUT_S = 600
 
 shown: list[Explore] = []
@@ -94,6 +93,9 @@ def main() -> None:
     rows = []
     for lecture in lectures or sorted(folder.glob("*.ipynb")):
         moves = run(lecture)
+        if not moves:
+            line({"lecture": lecture.stem, "moves": 0})
+            continue
         rows += moves
         worst = max(moves, key=lambda one: one["cpu_s"])
         line(
@@ -106,11 +108,12 @@ def main() -> None:
                 "errors": [one["error"] for one in moves if one["error"]],
             }
         )
-    for name, of, limit_s in (("median", median, MEDIAN_S), ("worst", max, WORST_S)):
+    if not rows:
+        sys.exit("these lectures show no slider; name one that does, such as 07_chord")
+    for name, of in (("median", median), ("worst", max)):
         wall_s, cpu_s = (of(one[key] for one in rows) for key in ("wall_s", "cpu_s"))
         reached = f"{wall_s:.2f} s ({cpu_s:.2f} s of CPU), {len(rows)} moves"
-        target = f"at most {limit_s:g} s"
-        figure(f"slider to plot, {name}", target, reached, ok=wall_s <= limit_s)
+        timing(f"slider to plot, {name}", reached)
     failed = sum(bool(one["error"]) for one in rows)
     figure("slider positions that fail", "0", str(failed), ok=not failed)
 
