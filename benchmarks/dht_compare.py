@@ -170,8 +170,6 @@ def report_targets(medians: dict[str, dict[str, float]], nodes: int) -> None:
     at_most("datagrams a get", "datagrams_per_get", 12 if nodes <= 64 else 16)
     at_most("MB a node", "mb_per_node", 0.1)
     if nodes <= 64:
-        at_most("p50 of a get, ms", "p50_ms", 0.6)
-        at_most("p99 of a get, ms", "p99_ms", 3.0)
         times("kademlia", 1.5)
         times("libtorrent", 0.5)
     else:

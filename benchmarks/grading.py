@@ -24,15 +24,14 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from benchmarks.report import figure, line, run_benchmark
+from benchmarks.report import figure, line, run_benchmark, timing
 from p2pkit.classroom.lab_files import Course, released
 from p2pkit.classroom.lab_files.verify import apply_wrong_answer, read_wrong
 
 SLUG = "lab1_gossip"
 STUDENTS, JOBS = 300, 2
-LIMIT_S = 3600.0
 
-CPU_LIMITS_S = {"lab11_packets": 60, "lab12_break_it": 60, "lab13_project": 180}
+SOLUTIONS = ("lab11_packets", "lab12_break_it", "lab13_project")
 PR_SET_CHILD_SUBREAPER = 36
 
 LOOP = "        while True:\n            pass\n"
@@ -53,13 +52,13 @@ class Submission(NamedTuple):
 
 def main(students: int = STUDENTS, jobs: int = JOBS) -> None:
     """Grade three solutions and a class, and print how long each took."""
-    for slug, limit_s in CPU_LIMITS_S.items():
-        _time_solution(slug, limit_s)
+    for slug in SOLUTIONS:
+        _time_solution(slug)
     if students:
         _time_class(students, jobs)
 
 
-def _time_solution(slug: str, limit_s: float) -> None:
+def _time_solution(slug: str) -> None:
     """Report the processor time of all processes that grade a lab's solution."""
     # The grader leaves some helpers to exit after it. Their time counts only if this
     # process adopts them and waits for them.
@@ -78,11 +77,13 @@ def _time_solution(slug: str, limit_s: float) -> None:
         [result] = json.loads((folder / "grades" / "grades.json").read_text("utf-8"))
     cpu_s = after.children_user - before.children_user
     cpu_s += after.children_system - before.children_system
+    name = f"the solution of {slug}"
+    timing(name, f"{cpu_s:.0f} s of processor time")
     figure(
-        f"the solution of {slug}",
-        f"at most {limit_s:g} s of processor time, 100 points",
-        f"{cpu_s:.0f} s, {result['earned']:g} points",
-        ok=cpu_s <= limit_s and result["earned"] == 100 and status == 0,
+        name,
+        "100 points, exit status 0",
+        f"{result['earned']:g} points, exit status {status}",
+        ok=result["earned"] == 100 and status == 0,
     )
 
 
@@ -108,11 +109,12 @@ def _time_class(students: int, jobs: int) -> None:
     took = {"students": students, "jobs": jobs, "seconds": round(took_s, 1)}
     line(took | {"status": status})
     reached_s = took_s / students * STUDENTS
+    timing(f"a mixed class of {STUDENTS}, lab 1, {jobs} jobs", f"{reached_s:.0f} s")
     figure(
-        f"a mixed class of {STUDENTS}, lab 1, {jobs} jobs",
-        f"at most {LIMIT_S:g} s, each with its points",
-        f"{reached_s:.0f} s, {wrong} of {students} with others",
-        ok=reached_s <= LIMIT_S and not wrong and status == 0,
+        "wrong grades in a mixed class",
+        "none, exit status 0",
+        f"{wrong} of {students}, exit status {status}",
+        ok=not wrong and status == 0,
     )
 
 

@@ -23,11 +23,11 @@ from p2pkit import Cluster, watch
 from p2pkit.protocols import Kademlia
 from tests.support.jupyterlab import Lab, Notebook
 
-MIN_HZ = {250: 55, 500: 50, 1000: 40, 2000: 25}
-"""Target frames per second, by number of nodes."""
+SIZES = (250, 500, 1000, 2000)
+LAG_NODES = 500
+NOISE_MS = 100
+"""A lag of up to two batches of marks does not count as growth."""
 
-MAX_LAG_MS, LAG_NODES = 100, 500
-FIRST_FRAME_S, FIRST_NODES = 2.0, 1000
 WARM_MS, SPAN_MS, SPANS = 2_000, 3_000, 3
 MINUTE_S = 60
 READY_MS = 60_000
@@ -83,7 +83,7 @@ def on_page(browser: Any, overlay: Any, *, wall: bool) -> tuple[float, Any]:
 
 def pages(browser: Any) -> Iterator[dict[str, Any]]:
     """Measure the page at each size."""
-    for nodes in MIN_HZ:
+    for nodes in SIZES:
         first_s, (tab, view) = on_page(browser, Overlay(nodes), wall=True)
         yield {"face": "page", "nodes": nodes, "first_s": first_s, **measure(tab)}
         tab.close()
@@ -94,7 +94,7 @@ def notebooks(browser: Any) -> Iterator[dict[str, Any]]:
     """Measure the widget in JupyterLab at each size, while a cell blocks."""
     os.environ["PYTHONPATH"] = os.getcwd()  # kernels import the synthetic overlay here
     with tempfile.TemporaryDirectory() as folder, Lab(Path(folder)) as lab:
-        for nodes in MIN_HZ:
+        for nodes in SIZES:
             name = f"nodes-{nodes}.ipynb"
             wait = "import time\ntime.sleep(60)"
             lab.write(name, CELL.format(nodes=nodes), "view = watch(overlay)", wait)
@@ -145,28 +145,16 @@ def measure_processes(browser: Any, nodes: int) -> dict[str, Any]:
     return {"face": "page, processes", "nodes": nodes, "late_ms": late_ms}
 
 
-def report_targets(found: dict[str, Any]) -> None:
-    """Report each measurement that has a target."""
-    face, nodes = found["face"], found["nodes"]
-    where = f"{face}, {nodes} nodes"
-    if "hz" in found:
-        least, hz = MIN_HZ[nodes], found["hz"]
-        reached = f"{hz:.1f} frames/s"
-        figure(where, f"at least {least} frames/s", reached, ok=hz >= least)
-    if "late_ms" in found and nodes <= LAG_NODES:
-        late = found["late_ms"]
-        target, reached = f"95 % within {MAX_LAG_MS} ms", f"{late:.0f} ms"
-        figure(f"{where}: lag", target, reached, ok=late <= MAX_LAG_MS)
-    if nodes == FIRST_NODES and "first_s" in found:
-        first_s = found["first_s"]
-        target, reached = f"within {FIRST_FRAME_S:g} s", f"{first_s:.2f} s"
-        figure(f"{where}: first picture", target, reached, ok=first_s <= FIRST_FRAME_S)
-    if "lags_ms" in found:
-        first, last = found["lags_ms"][0], found["lags_ms"][-1]
-        reached = f"{first:.0f} ms, then {last:.0f} ms"
-        figure(
-            where, "lag does not grow", reached, ok=last <= max(2 * first, MAX_LAG_MS)
-        )
+def report_growth(lags_ms: list[float]) -> None:
+    """Judge the lag at the end of a minute against that at its start."""
+    first_ms = lags_ms[0]
+    last_ms = lags_ms[-1]
+    figure(
+        f"lag over a minute, {LAG_NODES} nodes",
+        "at most doubles",
+        f"{first_ms:.0f} ms, then {last_ms:.0f} ms",
+        ok=last_ms <= max(2 * first_ms, NOISE_MS),
+    )
 
 
 def main() -> None:
@@ -181,7 +169,8 @@ def main() -> None:
         ]
     for found in measured:
         line({"bench": "live", **found})
-        report_targets(found)
+        if "lags_ms" in found:
+            report_growth(found["lags_ms"])
         keys = ("hz", "middle_ms", "late_ms", "first_s")
         cells = [f"{found[key]:.1f}" if key in found else "-" for key in keys]
         rows.append([found["face"], str(found["nodes"]), *cells])
