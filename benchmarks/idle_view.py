@@ -1,7 +1,7 @@
 """Processor time, threads and memory of a view of a real cluster that gets no calls.
 
 ``python -m benchmarks.idle_view [--beside CHECKOUT]`` also measures another checkout,
-and reports the ratios. An idle Kademlia is silent, and an idle Chord keeps stabilizing.
+and compares the two. An idle Kademlia is silent, and an idle Chord keeps stabilizing.
 """
 
 import argparse

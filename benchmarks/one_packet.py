@@ -7,8 +7,9 @@ separately. The large file resembles a third-party capture of peer traffic. Not
 measured: the first DNS, ARP or IPv6 packet of such a file loads all other scapy layers,
 which takes a second.
 
-Without a note, a packet gets the protocol that the capture's table gives it, which can
-depend on other packets. So the first one may take about as long as that table.
+Another program's capture does not name its protocol. A packet then gets the one that
+`Packets.table` gives it, which can depend on other packets. So the first packet may
+take about as long as that table.
 """
 
 from __future__ import annotations
@@ -74,7 +75,7 @@ def in_a_fresh_process(path: Path) -> dict[str, float]:
 
 
 def write_capture(folder: str, count: int) -> Path:
-    """Write a capture of `count` packets, without a note."""
+    """Write a capture of `count` packets that does not name its protocol."""
     path = Path(folder, f"{count}.pcapng")
     many.PACKETS = count
     many.write_file(path)
