@@ -58,7 +58,8 @@ help:
 	@echo "make image        the Docker image; make docker-test tests it"
 	@echo "make wheel-test   install the wheel into an empty environment and try it"
 	@echo "make windows-test install on a Windows Python under Wine and try it"
-	@echo "make nbgrader, make browser, make bench, make mutants, make clean"
+	@echo "make bench        what users wait for, beside the last release"
+	@echo "make nbgrader, make browser, make mutants, make clean"
 
 # --- environment ------------------------------------------------------------------
 

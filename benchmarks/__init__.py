@@ -1,7 +1,7 @@
 """The benchmarks of `make bench`; run one with ``python -m benchmarks.<name>``.
 
 Each prints one JSON line per measurement on standard output. A line with the key
-``figure`` is a performance goal: it has a ``target``, the value ``reached``, and
-whether that is ``ok``. A benchmark that misses targets lists them last, and exits with
-status 1. Times and rates that depend on the machine have no target.
+``figure`` has a ``target``, the value ``reached``, and whether that is ``ok``. A
+benchmark that misses targets lists them last, and exits with status 1. Only ``release``
+judges speed. In the others, only wrong results, counts and growth can fail.
 """

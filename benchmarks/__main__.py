@@ -1,4 +1,4 @@
-"""Run all or the named benchmarks, and print a table of targets and results.
+"""Run benchmarks, by default ``release``, and print a table of targets and results.
 
 Each runs in a separate process, one after the other, so none warms another's caches.
 Their JSON lines are forwarded; lines with a ``figure`` make up the table.
@@ -15,9 +15,9 @@ from typing import Any
 
 from benchmarks.report import figure, run_benchmark, table
 
-SUPPORT_MODULES = {"dht_systems", "echo", "loopback", "report", "synthetic"}
-NEED_ARGUMENTS = {"call_cost", "torrent_clients"}
-"""Benchmarks that compare with another checkout or environment."""
+SUPPORT_MODULES = {"dht_systems", "echo", "loopback", "report", "synthetic", "waits"}
+NEED_ARGUMENTS = {"torrent_clients"}
+"""Benchmarks that compare with another environment."""
 
 MODULES = {path.stem for path in Path(__file__).parent.glob("[a-z]*.py")}
 NAMES = sorted(MODULES - SUPPORT_MODULES - NEED_ARGUMENTS)
@@ -47,14 +47,16 @@ def main() -> None:
     """Run the selected benchmarks."""
     parser = argparse.ArgumentParser(prog="benchmarks", description=__doc__)
     parser.add_argument("names", nargs="*", metavar="NAME", help=", ".join(NAMES))
-    names = parser.parse_args().names or NAMES
+    parser.add_argument("--all", action="store_true", help="takes several hours")
+    asked = parser.parse_args()
+    names = asked.names or ["release"]
     for name in names:
         if name in NEED_ARGUMENTS:
             parser.error(f"{name} needs arguments; run python -m benchmarks.{name}")
         if name not in NAMES:
             parser.error(f"no benchmark is called {name}; there are {', '.join(NAMES)}")
     rows = []
-    for name in names:
+    for name in NAMES if asked.all else names:
         for found in run(name):
             verdict = "yes" if found["ok"] else "MISSED"
             rows.append([found["figure"], found["target"], found["reached"], verdict])

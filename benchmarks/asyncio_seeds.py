@@ -18,7 +18,7 @@ from importlib.util import find_spec
 from statistics import median
 from typing import Any
 
-from benchmarks.report import figure, line, run_benchmark
+from benchmarks.report import line, run_benchmark, timing
 from p2pkit.aio import AsyncioNode
 from p2pkit.faults import Link
 from p2pkit.faults.link import Uniform
@@ -202,8 +202,7 @@ def main() -> None:
         if rivals:
             best = max(rivals, key=rates.__getitem__)
             ratio, name = rates["p2pkit"] / rates[best], program.__name__.lower()
-            target = f"at least {best}'s"
-            figure(f"asyncio seeds, {name}", target, f"{ratio:.2f} x", ok=ratio >= 1)
+            timing(f"{name} beside {best}", f"{ratio:.2f} x")
 
 
 if __name__ == "__main__":

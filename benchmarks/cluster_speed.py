@@ -3,12 +3,10 @@
 Each row lives in a process of its own. All stay up and take turns in short slices, so
 a ratio is the median over pairs of slices that met the same load. Every value is
 checked. Our nodes run in two processes or in ``virtual`` time, with 16 gets in flight,
-or one in a ``loop``. The memory of a get is the growth of the caller's process after
-its first slice, divided by the gets.
+or one in a ``loop``.
 
 ``watched`` has a live view, whose messages this process reads in place of a browser.
-``captured`` leaves out the time to start and end the capture. ``--beside`` adds the
-cluster of another checkout, such as the last release.
+``captured`` leaves out the time to start and end the capture.
 """
 
 from __future__ import annotations
@@ -22,8 +20,7 @@ import sys
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, nullcontext, suppress
-from http.client import HTTPResponse, IncompleteRead
-from pathlib import Path
+from http.client import IncompleteRead
 from statistics import median
 from threading import Thread
 from typing import Any
@@ -31,17 +28,18 @@ from urllib.request import ProxyHandler, build_opener
 
 import psutil
 
-from benchmarks import report
 from benchmarks.dht_systems import SYSTEMS, Answer, Get
 from benchmarks.loopback import enter_own_loopback
-from benchmarks.report import figure, line, table
+from benchmarks.report import at_most, line, run_benchmark, table, timing
 from p2pkit import Cluster, watch
 from p2pkit.protocols import Kademlia
 
 VALUES = 64
-GETS = 1000
-SERIAL_GETS = 400
 IN_FLIGHT = 16
+GETS = 4000
+SERIAL_GETS = 2000
+"""A view narrates the first calls after a pause, which would dominate a short slice."""
+
 PAUSE_S = 0.2
 """Time after a slice, in which a view sends its last frames."""
 
@@ -51,22 +49,20 @@ ROWS = {
     "call_many": ("cluster", IN_FLIGHT),
     "watched": ("watched", IN_FLIGHT),
     "captured": ("captured", IN_FLIGHT),
-    "other call_many": ("other", IN_FLIGHT),
     "libtorrent loop": ("libtorrent", 1),
     "loop": ("cluster", 1),
-    "other loop": ("other", 1),
     "watched loop": ("watched", 1),
     "virtual loop": ("virtual", 1),
     "watched virtual loop": ("watched virtual", 1),
 }
 """The system of each row, and its gets in flight."""
 
-TARGETS = (
-    ("watched", "call_many", 0.85),
-    ("watched loop", "loop", 0.85),
-    ("watched virtual loop", "virtual loop", 0.6),
-)
-"""A row, its baseline, and the least ratio of their rates."""
+WATCHED = {
+    "watched": "call_many",
+    "watched loop": "loop",
+    "watched virtual loop": "virtual loop",
+}
+"""The unwatched row of each watched one."""
 
 Slices = dict[str, list[dict[str, float]]]
 
@@ -107,6 +103,11 @@ def processor_s() -> float:
     return sum(spent.user + spent.system for spent in times)
 
 
+def memory_mb() -> float:
+    """Return the proportional set size of this process and its descendants."""
+    return sum(process.memory_full_info().pss for process in family()) / 1e6
+
+
 def measure(
     dht: Any, work: list[Get], stored: dict[Any, bytes], in_flight: int
 ) -> dict[str, float]:
@@ -121,9 +122,7 @@ def measure(
         "gets_per_s": right / took_s,
         "wrong": len(work) - right,
         "processor_ms": 1000 * (processor_s() - spent_s) / len(work),
-        "gets": len(work),
-        "caller_bytes": psutil.Process().memory_info().rss,
-        "mb": sum(process.memory_full_info().pss for process in family()) / 1e6,
+        "mb": memory_mb(),
     }
 
 
@@ -161,36 +160,38 @@ def read_result(child: subprocess.Popen[str]) -> Any:
     sys.exit(f"{child.args!r} ended with status {child.wait()}")
 
 
-def drain(events: HTTPResponse) -> None:
-    """Read a view's messages until its process ends."""
-    with events, suppress(IncompleteRead):
-        while events.read1():
-            pass
+def read_events(url: str) -> None:
+    """Read a view's messages in a thread, in place of a browser, until it closes."""
+    events = build_opener(ProxyHandler({})).open(url.replace("/?", "/events?"))
+
+    def drain() -> None:
+        with events, suppress(IncompleteRead):
+            while events.read1():
+                pass
+
+    Thread(target=drain, daemon=True).start()
 
 
 @contextmanager
-def started(system: str, nodes: int, checkout: Path) -> Iterator[subprocess.Popen[str]]:
-    """Run a system with the code of `checkout`; yield its process once it is ready."""
-    command = [sys.executable, "-P", __file__, f"--child={system}", f"--nodes={nodes}"]
-    env = os.environ | {"PYTHONPATH": str(checkout)}
+def started(system: str, nodes: int) -> Iterator[subprocess.Popen[str]]:
+    """Run a system; yield its process once it is ready."""
+    command = [sys.executable, "-m", "benchmarks.cluster_speed"]
+    command += [f"--child={system}", f"--nodes={nodes}"]
     pipe = subprocess.PIPE
-    child = subprocess.Popen(command, stdin=pipe, stdout=pipe, text=True, env=env)
-    with child:
+    with subprocess.Popen(command, stdin=pipe, stdout=pipe, text=True) as child:
         if url := read_result(child)["url"]:
-            events = build_opener(ProxyHandler({})).open(url.replace("/?", "/events?"))
-            Thread(target=drain, args=[events], daemon=True).start()
+            read_events(url)
         yield child
 
 
-def compare(rows: list[str], nodes: int, rounds: int, other: Path) -> Slices:
+def compare(rows: list[str], nodes: int, rounds: int) -> Slices:
     """Return the slices of each row."""
     slices: Slices = {row: [] for row in rows}
     children = {}
     with ExitStack() as stack:
         for row in rows:
             system, _ = ROWS[row]
-            checkout = other if system == "other" else Path(__file__).parents[1]
-            children[row] = stack.enter_context(started(system, nodes, checkout))
+            children[row] = stack.enter_context(started(system, nodes))
         for row in rows * rounds:
             _, in_flight = ROWS[row]
             print(in_flight, file=children[row].stdin, flush=True)
@@ -205,12 +206,6 @@ def ratio(slices: Slices, row: str, baseline: str) -> float:
     return median(ours["gets_per_s"] / theirs["gets_per_s"] for ours, theirs in pairs)
 
 
-def bytes_per_get(parts: list[dict[str, float]]) -> float:
-    """Return the growth of the caller's process for each get after the first slice."""
-    grown_bytes = parts[-1]["caller_bytes"] - parts[0]["caller_bytes"]
-    return grown_bytes / sum(part["gets"] for part in parts[1:])
-
-
 def share(slices: Slices, row: str, system: str) -> str:
     """Return a row's ratio to the row of `system` with as many gets in flight."""
     _, in_flight = ROWS[row]
@@ -221,7 +216,7 @@ def share(slices: Slices, row: str, system: str) -> str:
 
 
 def show(slices: Slices, nodes: int) -> None:
-    """Print the table for one size, and whether the targets are met."""
+    """Print the table for one size, and judge the values."""
     cells = [
         [
             row,
@@ -229,26 +224,21 @@ def show(slices: Slices, nodes: int) -> None:
             share(slices, row, "libtorrent"),
             share(slices, row, "ours_in_two"),
             f"{median(part['processor_ms'] for part in parts):.2f}",
-            f"{bytes_per_get(parts):,.0f}",
             f"{parts[-1]['mb']:.0f}",
             f"{sum(part['wrong'] for part in parts)}",
         ]
         for row, parts in slices.items()
     ]
     shares = ["of libtorrent", "of bare nodes"]
-    costs = ["processor ms a get", "bytes a get", "MB at the end"]
+    costs = ["processor ms a get", "MB at the end"]
     table(f"{nodes} nodes", ["", "gets/s", *shares, *costs, "wrong"], cells)
-    for row, baseline, least in TARGETS:
+    for row, baseline in WATCHED.items():
         if row in slices and baseline in slices:
-            reached = ratio(slices, row, baseline)
             name = f"{row} beside {baseline}, {nodes} nodes"
-            figure(name, f"at least {least} x", f"{reached:.2f} x", ok=reached >= least)
-    for row in slices:
-        if baseline_parts := slices.get(f"other {row}"):
-            reached = bytes_per_get(slices[row]) / max(bytes_per_get(baseline_parts), 1)
-            report.no_worse(f"memory a get of {row}, {nodes} nodes", reached)
-            slowdown = ratio(slices, f"other {row}", row)
-            report.no_worse(f"time a get of {row}, {nodes} nodes", slowdown)
+            timing(name, f"{ratio(slices, row, baseline):.2f} x")
+    ours = [row for row in slices if "libtorrent" not in row]
+    wrong = sum(part["wrong"] for row in ours for part in slices[row])
+    at_most(f"our wrong values, {nodes} nodes", 0, wrong)
 
 
 def main() -> None:
@@ -257,23 +247,14 @@ def main() -> None:
     parser.add_argument("--nodes", type=int, nargs="+", default=[64, 256])
     parser.add_argument("--rounds", type=int, default=7)
     parser.add_argument("--rows", nargs="+", default=list(ROWS), choices=ROWS)
-    parser.add_argument("--beside", type=Path, metavar="CHECKOUT")
     parser.add_argument("--child", help=argparse.SUPPRESS)
     given = parser.parse_args()
     if given.child:
         serve(given.child, given.nodes[0])
         return
-    if given.beside and not (given.beside / "p2pkit").is_dir():
-        parser.error(f"{given.beside} has no folder p2pkit: name a checkout's root")
-    if given.rounds < 2:
-        parser.error(f"memory is measured from 2 rounds on, not {given.rounds}")
-    rows = [row for row in given.rows if given.beside or ROWS[row][0] != "other"]
     for nodes in given.nodes:
-        show(compare(rows, nodes, given.rounds, given.beside), nodes)
+        show(compare(given.rows, nodes, given.rounds), nodes)
 
 
 if __name__ == "__main__":
-    if any(word.startswith("--child") for word in sys.argv):
-        main()  # perhaps in a checkout that has no `run_benchmark`
-    else:
-        report.run_benchmark(main)
+    run_benchmark(main)

@@ -10,17 +10,27 @@ from __future__ import annotations
 import argparse
 from concurrent.futures import ProcessPoolExecutor
 from random import Random
+from statistics import mean
 from time import process_time
+from typing import NamedTuple
 
-from benchmarks.report import figure, line, run_benchmark
+from benchmarks.report import at_most, line, run_benchmark, timing
 from p2pkit import Cluster
 from p2pkit.protocols import named
 
 PROTOCOLS = ["kademlia", "chord", "textbook-kademlia", "textbook-chord"]
 PARTS = ["joining", "growth", "experiment"]
+MAX_GROWTH = 2.5  # of the time for a contact; a quadratic start would give 10
 
 
-def _run_s(protocol: str, nodes: int, converged: bool, lookups: int) -> float:
+class Run(NamedTuple):
+    """The time of a run, and the contacts of all its nodes, estimated from a sample."""
+
+    cpu_s: float
+    contacts: float
+
+
+def _run(protocol: str, nodes: int, converged: bool, lookups: int) -> Run:
     kind = named(protocol)
     rng = Random(7)
     calls = [(one, "lookup", (rng.getrandbits(160),)) for one in range(lookups)]
@@ -28,18 +38,18 @@ def _run_s(protocol: str, nodes: int, converged: bool, lookups: int) -> float:
     began_s = process_time()
     with Cluster(kind, nodes, carrier="virtual", seed=7, converged=converged) as dht:
         dht.wait_ready().call_many(calls, in_flight=1000)
-        return process_time() - began_s
+        cpu_s = process_time() - began_s
+        sample = [len(dht[index].neighbors()) for index in range(100)]
+    return Run(cpu_s, nodes * mean(sample))
 
 
-def run_s(
-    protocol: str, nodes: int, *, converged: bool = True, lookups: int = 0
-) -> float:
-    """Return the CPU time of one run, and print it."""
+def run(protocol: str, nodes: int, *, converged: bool = True, lookups: int = 0) -> Run:
+    """Measure one run, and print it."""
     with ProcessPoolExecutor(1) as pool:
-        took_s = pool.submit(_run_s, protocol, nodes, converged, lookups).result()
-    run = {"nodes": nodes, "converged": converged, "lookups": lookups}
-    line({"bench": "converged_start", "protocol": protocol, **run, "cpu_s": took_s})
-    return took_s
+        result = pool.submit(_run, protocol, nodes, converged, lookups).result()
+    case = {"nodes": nodes, "converged": converged, "lookups": lookups}
+    line({"bench": "converged_start", "protocol": protocol, **case, **result._asdict()})
+    return result
 
 
 def main() -> None:
@@ -50,15 +60,17 @@ def main() -> None:
     asked = parser.parse_args()
     for protocol in asked.protocol:
         if "joining" in asked.part:
-            ratio = run_s(protocol, 1000, converged=False) / run_s(protocol, 1000)
+            joining_s = run(protocol, 1000, converged=False).cpu_s
             name = f"{protocol}: 1,000 nodes, joining over a converged start"
-            figure(name, "at least 20", f"{ratio:.1f}", ok=ratio >= 20)
+            timing(name, f"{joining_s / run(protocol, 1000).cpu_s:.1f} x")
         if "growth" in asked.part:
-            ratio = run_s(protocol, 100_000) / run_s(protocol, 10_000)
-            name = f"{protocol}: 100,000 nodes over 10,000"
-            figure(name, "at most 15", f"{ratio:.1f}", ok=ratio <= 15)
+            small = run(protocol, 10_000)
+            large = run(protocol, 100_000)
+            ratio = (large.cpu_s / large.contacts) / (small.cpu_s / small.contacts)
+            name = f"{protocol}: time for a contact, 100,000 nodes over 10,000"
+            at_most(name, MAX_GROWTH, ratio)
         if "experiment" in asked.part:
-            run_s(protocol, 10_000, lookups=10_000)
+            run(protocol, 10_000, lookups=10_000)
 
 
 if __name__ == "__main__":

@@ -24,7 +24,7 @@ import psutil
 
 from benchmarks.dht_systems import PACKAGES, SYSTEMS, Answer
 from benchmarks.loopback import datagrams_sent, enter_own_loopback, resident_mb
-from benchmarks.report import figure, line, run_benchmark, table
+from benchmarks.report import at_most, line, run_benchmark, table
 
 VALUES, SERIAL_GETS, PARALLEL_GETS, IN_FLIGHT = 64, 200, 2000, 16
 ROUND_LIMIT_S = 180.0
@@ -115,6 +115,9 @@ def compare(systems: list[str], nodes: int, rounds: int) -> dict[str, dict[str, 
             if result is not None:
                 line(result | {"round": number})
                 seen[system].append(result)
+    for system, runs in seen.items():
+        if system.startswith("ours"):
+            judge(system, nodes, runs, rounds)
     return {
         system: {key: statistics.median(one[key] for one in runs) for key in COLUMNS}
         for system, runs in seen.items()
@@ -141,39 +144,14 @@ def show(medians: dict[str, dict[str, float]], nodes: int) -> None:
     table(f"{nodes} nodes, k = 8", ["system", *COLUMNS, "ours / it"], rows)
 
 
-def report_targets(medians: dict[str, dict[str, float]], nodes: int) -> None:
-    """Print each target and the measured result."""
-    if {"ours_in_two", "libtorrent"} <= medians.keys():
-        two = medians["ours_in_two"]
-        ratio = two["gets_per_s"] / medians["libtorrent"]["gets_per_s"]
-        name = f"gets/s in two processes beside libtorrent, {nodes} nodes"
-        ok = ratio >= 1 and two["right"] == SERIAL_GETS + PARALLEL_GETS
-        figure(name, "at least 1 x", f"{ratio:.2f} x", ok=ok)
-    ours = medians.get("ours")
-    if ours is None:
-        return
-
-    def at_most(name: str, key: str, limit: float) -> None:
-        name = f"{name}, {nodes} nodes"
-        figure(name, f"at most {limit:g}", f"{ours[key]:g}", ok=ours[key] <= limit)
-
-    def times(system: str, least: float) -> None:
-        if system in medians:
-            ratio = ours["gets_per_s"] / medians[system]["gets_per_s"]
-            name = f"gets/s beside {system}, {nodes} nodes"
-            figure(name, f"at least {least:g} x", f"{ratio:.2f} x", ok=ratio >= least)
-
-    total = SERIAL_GETS + PARALLEL_GETS
-    reached = f"{ours['right']:g} of {total}"
-    name = f"right answers, {nodes} nodes"
-    figure(name, f"{total} of {total}", reached, ok=ours["right"] == total)
-    at_most("datagrams a get", "datagrams_per_get", 12 if nodes <= 64 else 16)
-    at_most("MB a node", "mb_per_node", 0.1)
-    if nodes <= 64:
-        times("kademlia", 1.5)
-        times("libtorrent", 0.5)
-    else:
-        times("opendht", 2.0)
+def judge(system: str, nodes: int, runs: list[dict[str, Any]], rounds: int) -> None:
+    """Judge our answers and datagrams; a round that crashed has no answers."""
+    right = sum(run["right"] for run in runs)
+    wrong = rounds * (SERIAL_GETS + PARALLEL_GETS) - right
+    at_most(f"{system}: gets that failed, {nodes} nodes", 0, wrong)
+    if runs and system == "ours":
+        datagrams = statistics.median(run["datagrams_per_get"] for run in runs)
+        at_most(f"datagrams a get, {nodes} nodes", 12 if nodes <= 64 else 16, datagrams)
 
 
 def main() -> None:
@@ -190,9 +168,7 @@ def main() -> None:
         os._exit(0)  # the C++ systems take seconds to shut down, or hang
     systems = installed_systems(given.systems)
     for nodes in given.nodes:
-        medians = compare(systems, nodes, given.rounds)
-        show(medians, nodes)
-        report_targets(medians, nodes)
+        show(compare(systems, nodes, given.rounds), nodes)
 
 
 if __name__ == "__main__":

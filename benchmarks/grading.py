@@ -58,8 +58,8 @@ def main(students: int = STUDENTS, jobs: int = JOBS) -> None:
         _time_class(students, jobs)
 
 
-def _time_solution(slug: str) -> None:
-    """Report the processor time of all processes that grade a lab's solution."""
+def grade_solution(slug: str) -> tuple[float, float, int]:
+    """Return the processor time of grading a solution, its points, and the status."""
     # The grader leaves some helpers to exit after it. Their time counts only if this
     # process adopts them and waits for them.
     if ctypes.CDLL(None, use_errno=True).prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0):
@@ -77,14 +77,15 @@ def _time_solution(slug: str) -> None:
         [result] = json.loads((folder / "grades" / "grades.json").read_text("utf-8"))
     cpu_s = after.children_user - before.children_user
     cpu_s += after.children_system - before.children_system
+    return cpu_s, result["earned"], status
+
+
+def _time_solution(slug: str) -> None:
+    cpu_s, earned, status = grade_solution(slug)
     name = f"the solution of {slug}"
     timing(name, f"{cpu_s:.0f} s of processor time")
-    figure(
-        name,
-        "100 points, exit status 0",
-        f"{result['earned']:g} points, exit status {status}",
-        ok=result["earned"] == 100 and status == 0,
-    )
+    reached = f"{earned:g} points, exit status {status}"
+    figure(name, "100 points, exit status 0", reached, ok=(earned, status) == (100, 0))
 
 
 def _time_class(students: int, jobs: int) -> None:

@@ -7,26 +7,20 @@ they do not depend on the machine. Each release is taken from git and runs this 
 from __future__ import annotations
 
 import argparse
-import io
 import json
 import logging
-import os
-import subprocess
 import sys
-import zipfile
 from collections.abc import Iterator
 from itertools import product
-from pathlib import Path
 from random import Random
-from tempfile import TemporaryDirectory
 from typing import Any
 
+from benchmarks.release import exported, output_in
 from benchmarks.report import figure, line, run_benchmark
 from p2pkit import Cluster
 from p2pkit.faults import Bandwidth, Constant
 from p2pkit.protocols import Chord, Kademlia
 
-ROOT = Path(__file__).parents[1]
 PROTOCOLS = {"kademlia": Kademlia, "chord": Chord}
 RELEASES = "d169f7d2", "a3572201"  # without a congestion window, and with the first
 NODES = 20
@@ -63,14 +57,8 @@ def run_cell(
 
 def run_release(commit: str) -> list[Row]:
     """Return the rows of a release, for the same command line."""
-    export = ["git", "archive", "--format=zip", commit, "p2pkit"]
-    archive = subprocess.check_output(export, cwd=ROOT)
-    with TemporaryDirectory() as folder:
-        with zipfile.ZipFile(io.BytesIO(archive)) as files:
-            files.extractall(folder)
-        command = [sys.executable, __file__, *sys.argv[1:], "--against"]
-        environment = os.environ | {"PYTHONPATH": f"{folder}{os.pathsep}{ROOT}"}
-        output = subprocess.check_output(command, env=environment, text=True)
+    with exported(commit) as tree:
+        output = output_in(tree, "long_links", *sys.argv[1:], "--against")
     return [json.loads(text) for text in output.splitlines()]
 
 

@@ -15,15 +15,14 @@ import tempfile
 import time
 from pathlib import Path
 
-from benchmarks.report import figure, line, run_benchmark
+from benchmarks.report import line, run_benchmark
 from p2pkit.core import Contact
-from p2pkit.observe.capture.reading import read, table
+from p2pkit.observe.capture import Packets
 from p2pkit.protocols.kademlia import messages as m
 from p2pkit.protocols.kademlia.krpc import write
 
 PACKETS = 1_000_000
 RUNS = 3
-MIN_SPEEDUP = 65  # over scapy: 3 s for the file, where scapy takes 200 s
 SAMPLE = 2_000
 """Packets that scapy dissects: it takes some 0.2 ms for each."""
 
@@ -91,25 +90,27 @@ def block(payload: bytes, source: int, to: int, at_ns: int) -> bytes:
     return head + padded + struct.pack("<I", length)
 
 
-def write_file(path: Path) -> None:
-    """Write a file of `PACKETS` packets."""
+def write_capture(folder: str, count: int) -> Path:
+    """Write a capture of `count` packets that does not name its protocol."""
+    path = Path(folder, f"{count}.pcapng")
     rng = random.Random("7/packets")
     with path.open("wb") as file:
         file.write(SECTION + INTERFACE)
-        for number in range(PACKETS // 2):
+        for number in range(count // 2):
             at_ns = 1_700_000_000_000_000_000 + number * 20_000
             asker, asked = rng.sample(range(NODES), 2)
             question, answer = datagrams(rng)
             file.write(block(question, asker, asked, at_ns))
             file.write(block(answer, asked, asker, at_ns + 10_000))
+    return path
 
 
-def to_table(path: Path) -> tuple[float, float]:
+def to_table(path: Path, count: int) -> tuple[float, float]:
     """Return the wall and CPU seconds needed to read a file into a table."""
     began_s, busy_s = time.perf_counter(), time.process_time()
-    rows = table(read(path))
+    rows = Packets.open(path).table()
     took_s, worked_s = time.perf_counter() - began_s, time.process_time() - busy_s
-    assert len(rows) == PACKETS
+    assert len(rows) == count
     assert set(rows.protocol.unique()) == {"krpc"}
     assert (rows.answers.notna() == (rows.type == "Reply")).all()
     return took_s, worked_s
@@ -132,10 +133,10 @@ def by_scapy(path: Path) -> float:
 def main() -> None:
     """Write the file, and time reading it."""
     with tempfile.TemporaryDirectory() as folder:
-        path = Path(folder, "million.pcapng")
-        write_file(path)
+        path = write_capture(folder, PACKETS)
         size_mb = path.stat().st_size / 1e6
-        runs_s, worked_s = zip(*(to_table(path) for _ in range(RUNS)), strict=True)
+        runs = [to_table(path, PACKETS) for _ in range(RUNS)]
+        runs_s, worked_s = zip(*runs, strict=True)
         scapy_s = by_scapy(path)
     took_s = statistics.median(runs_s)
     line(
@@ -149,13 +150,6 @@ def main() -> None:
             "scapy_us_a_packet": round(scapy_s * 1e6, 1),
             "times_faster": round(scapy_s / (took_s / PACKETS)),
         }
-    )
-    is_met = took_s * MIN_SPEEDUP <= scapy_s * PACKETS
-    figure(
-        f"{PACKETS:,} packets to a table with types of messages",
-        f"{MIN_SPEEDUP} times as fast as scapy",
-        f"{took_s:.2f} s (scapy: {scapy_s * PACKETS:.0f} s)",
-        ok=is_met,
     )
 
 

@@ -10,11 +10,12 @@ import statistics
 import tempfile
 import time
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 
 import networkx as nx
 
-from benchmarks.report import line, run_benchmark, timing
+from benchmarks.report import run_benchmark, timing
 from p2pkit.core import topologies
 from p2pkit.observe.frames import MessageTransit
 from p2pkit.view import space_time, still
@@ -59,9 +60,7 @@ def main() -> None:
     """Measure and print."""
     graph = overlay()
     for layout in LAYOUTS:
-        seconds = took_s(lambda layout=layout: places(graph, layout))
-        line({"layout": layout, "nodes": NODES, "seconds": round(seconds, 4)})
-    report_time(f"force layout, {NODES:,} nodes", lambda: places(graph, "force"))
+        report_time(f"{layout} layout, {NODES:,} nodes", partial(places, graph, layout))
     layouter = Layouter("force")
     layouter.update(graph.subgraph(list(graph)[1:]).copy())
 

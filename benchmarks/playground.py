@@ -21,7 +21,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from statistics import median
 
-from benchmarks.report import figure, line, no_worse, run_benchmark, table
+from benchmarks.report import figure, line, run_benchmark, table, timing
 from docs.book import PLAYGROUND, ROOT
 from docs.playground.catalog import CHOICES
 from tests.site.playground_tab import PAGE, PlaygroundTab
@@ -124,7 +124,7 @@ def compare_first_results(other: Path, name: str) -> None:
         times = {"this_s": round(this_s, 2), "other_s": round(other_s, 2)}
         line({"bench": "playground", "run": f"first result of {name}", **times})
         ratios.append(this_s / other_s)
-    no_worse("playground: first result", median(ratios))
+    timing("playground: first result", f"{median(ratios):.2f} x")
 
 
 def compare_with_cpython() -> None:

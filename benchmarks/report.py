@@ -13,9 +13,6 @@ from rich.table import Table
 FILE_WIDTH = 120
 """Table width in columns when the output is not a terminal."""
 
-NOISE_RATIO = 1.1
-"""How much more than another checkout's a cost may be, and still count as equal."""
-
 _missed: list[str] = []
 
 
@@ -31,14 +28,13 @@ def figure(name: str, target: str, reached: str, *, ok: bool) -> None:
         _missed.append(f"MISSED {name}: reached {reached}; the target is {target}")
 
 
-def no_worse(name: str, ratio: float) -> None:
-    """Judge a time or an amount of memory, as a multiple of another checkout's."""
-    target = f"at most {NOISE_RATIO} times the other checkout's"
-    figure(name, target, f"{ratio:.2f}", ok=ratio <= NOISE_RATIO)
+def at_most(name: str, limit: float, reached: float) -> None:
+    """Judge a count, or the growth of a cost with a size."""
+    figure(name, f"at most {limit:g}", f"{reached:.3g}", ok=reached <= limit)
 
 
 def timing(name: str, reached: str) -> None:
-    """Print a time or a rate that depends on the machine, and so gets no verdict."""
+    """Print a time, a rate or a ratio to a rival, none of which gets a verdict."""
     line({"measured": name, "reached": reached})
 
 

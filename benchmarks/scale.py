@@ -1,9 +1,9 @@
 """Cost of simulating Kademlia in virtual time, from 100 to 100,000 nodes.
 
 Run as ``python -m benchmarks.scale``; for ``--nodes 100000``, add ``--converged``.
-Each size runs in a separate process; times are CPU time. Gets run sequentially, and
-each includes the maintenance that all nodes do in the meantime, which `messages_a_get`
-also counts.
+Each size runs in a separate process; times are CPU time. Gets run sequentially. The
+nodes' first refresh is postponed, since its messages would count as those of the gets;
+``--look-around-s 15`` includes it.
 """
 
 from __future__ import annotations
@@ -16,11 +16,13 @@ from random import Random
 from time import process_time
 from typing import Any
 
-from benchmarks.report import figure, line, run_benchmark, table
+from benchmarks.report import at_most, line, run_benchmark, table
 from p2pkit import Cluster
 from p2pkit.protocols import Kademlia
 
 VALUES, GETS = 20, 200
+GROWTH_LIMITS = ("a get", "get_ms", 3), ("a join's message", "join_us_a_message", 2)
+"""From 1,000 to 10,000 nodes; work that visits every node would grow ten times."""
 
 
 def measure(nodes: int, settings: dict[str, Any]) -> dict[str, float]:
@@ -41,6 +43,7 @@ def measure(nodes: int, settings: dict[str, Any]) -> dict[str, float]:
         peak = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
         return {
             "join_s": joined_s - began_s,
+            "join_us_a_message": 1e6 * (joined_s - began_s) / max(1, to_join),
             "messages_a_join": to_join / nodes,
             "get_ms": 1000 * gets_s / GETS,
             "messages_a_get": (_sent(cluster) - before) / GETS,
@@ -56,13 +59,9 @@ def _sent(cluster: Cluster) -> int:
 
 def report_targets(found: dict[int, dict[str, float]]) -> None:
     """Print each target and the measured result."""
-
-    def at_most(name: str, most: float, reached: float) -> None:
-        figure(name, f"at most {most:g}", f"{reached:.3g}", ok=reached <= most)
-
     at_most("gets that failed", 0, max(1 - n["share_right"] for n in found.values()))
     if {1000, 10_000} <= found.keys():
-        for what, key, most in ("a get", "get_ms", 2), ("joining", "join_s", 13):
+        for what, key, most in GROWTH_LIMITS:
             ratio = found[10_000][key] / found[1000][key]
             at_most(f"{what}, 10,000 nodes over 1,000", most, ratio)
     if 100_000 in found:
@@ -73,7 +72,7 @@ def main() -> None:
     """Read the arguments and measure."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--nodes", type=int, nargs="+", default=[100, 1000, 10_000])
-    parser.add_argument("--look-around-s", type=float, default=argparse.SUPPRESS)
+    parser.add_argument("--look-around-s", type=float, default=900.0)
     parser.add_argument("--converged", action="store_true", help="do not join")
     settings = vars(parser.parse_args())
     found = {}

@@ -22,7 +22,7 @@ from statistics import median
 from types import SimpleNamespace
 from typing import Any
 
-from benchmarks.report import figure, line, run_benchmark
+from benchmarks.report import at_most, line, run_benchmark, timing
 from p2pkit.core import Address, Context, Message, MsgpackCodec, Operation, Protocol
 from p2pkit.harness import Call, Chaos, Register, Step, Trial, last_write
 
@@ -30,6 +30,7 @@ ROUNDS = 9
 SEEDS = 40
 """Seeds per round, which take a few tenths of a second."""
 
+MAX_SHRUNK = 3  # a write, a crash, and a second write
 PORT = 9000
 LATENCY_S = 0.001, 0.020  # as in seedloop, where it is fixed
 
@@ -249,8 +250,7 @@ def speeds(rivals: list[str]) -> None:
     if rivals:
         best = max(rivals, key=rates.__getitem__)
         for cores, rate in ("one core", rates["p2pkit"]), ("all cores", on_all):
-            ratio, target = rate / rates[best], f"twice {best}'s on one core"
-            figure(f"seeds a second, {cores}", target, f"{ratio:.2f} x", ok=ratio >= 2)
+            timing(f"{cores} beside {best} on one", f"{rate / rates[best]:.2f} x")
 
 
 def shrunk_size(tester: str) -> dict[str, int]:
@@ -283,10 +283,7 @@ def main() -> None:
     speeds(rivals)
     found = {name: shrunk_size(name) for name in ["p2pkit", *rivals]}
     line({"what": "the planted bug, shrunk", **found})
-    ours, *theirs = (sum(one.values()) for one in found.values())
-    if theirs:
-        most = min(theirs)
-        figure("length of a schedule", f"at most {most}", str(ours), ok=ours <= most)
+    at_most("length of our shrunk schedule", MAX_SHRUNK, sum(found["p2pkit"].values()))
 
 
 if __name__ == "__main__":

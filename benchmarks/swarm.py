@@ -25,7 +25,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from benchmarks.report import figure, line, run_benchmark
+from benchmarks.report import line, run_benchmark, timing
 from p2pkit import Cluster
 from p2pkit.cli.node import run_loop
 from p2pkit.core import Address, Operation, parse_address
@@ -41,9 +41,6 @@ from p2pkit.systems.bittorrent.service.torrents import (
     open_store,
 )
 
-MIN_RATE_RATIO = 0.5
-"""Minimum fraction of the rate of libtorrent (C++, with a thread per disk job)."""
-
 SEEDER = "127.0.0.2"
 LIMIT_S = 600.0
 
@@ -54,9 +51,6 @@ saturate two processors."""
 SHARED_BYTES = 8_000_000
 """Size of the shared file. Ramp-up and distributing the last pieces take about 15 s,
 which would be a larger part of the total with a file half this size."""
-
-MAX_TIME_RATIO = 1.25
-"""Maximum download time of the swarm, as a multiple of the lower bound."""
 
 
 class Downloader(BitTorrent):
@@ -95,7 +89,7 @@ def share(leechers: int) -> None:
         }
     )
     name = f"{leechers} processes share a file, of the bound"
-    figure(name, f"<= {MAX_TIME_RATIO}", f"{ratio:.2f}", ok=ratio <= MAX_TIME_RATIO)
+    timing(name, f"{ratio:.2f}")
 
 
 def run_p2pkit(metainfo: Metainfo, at: Path, there: Address, *, seeds: bool) -> None:
@@ -201,12 +195,7 @@ def compare(megabytes: int, rounds: int) -> None:
                 line({"peers": name, "mb_per_s": round(found[-1]), "cpu_s": cpu_s})
     ours_, theirs = (statistics.median(rates[name]) for name in PEERS)
     summary = f"{ours_ / theirs:.2f} ({ours_:.0f} of {theirs:.0f} MB/s)"
-    figure(
-        "one to one, of libtorrent's rate",
-        f">= {MIN_RATE_RATIO}",
-        summary,
-        ok=ours_ >= MIN_RATE_RATIO * theirs,
-    )
+    timing("one to one, of libtorrent's rate", summary)
 
 
 def main() -> None:

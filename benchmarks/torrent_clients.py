@@ -19,7 +19,7 @@ from contextlib import suppress
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from benchmarks.report import figure, line, run_benchmark
+from benchmarks.report import line, run_benchmark, timing
 from benchmarks.swarm import SEEDER, libtorrent_peer, random_torrent
 from p2pkit.systems.bittorrent.protocol import Metainfo
 
@@ -91,7 +91,7 @@ def main() -> None:
             tracker.terminate()
     line({"mb_per_s": {name: round(one, 2) for name, one in rates.items()}})
     ratio = rates.pop("ours") / max(rates.values())
-    figure("of the best Python client's rate", "> 1", f"{ratio:.1f}", ok=ratio > 1)
+    timing("of the best Python client's rate", f"{ratio:.1f}")
 
 
 if __name__ == "__main__":

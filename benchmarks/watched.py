@@ -3,8 +3,6 @@
 Run as ``python -m benchmarks.watched``. The feed is opened and closed repeatedly on the
 same cluster, so both cases are measured under the same machine load. Each round is
 compared with the adjacent ones, and the median is reported.
-
-The target is an overhead of less than 5% of the throughput.
 """
 
 from __future__ import annotations
@@ -18,7 +16,7 @@ from contextlib import contextmanager
 from typing import NamedTuple
 
 from benchmarks.echo import Echo
-from benchmarks.report import figure, line, run_benchmark
+from benchmarks.report import line, run_benchmark, timing
 from p2pkit import Cluster
 
 NODES = 100
@@ -26,8 +24,6 @@ PROCESSES = 2
 ROUNDS = 20
 ROUND_S = 0.5
 SETTLE_S = 0.2
-MAX_OVERHEAD = 0.05
-"""Maximum fraction of throughput that watching may cost."""
 
 
 class TimedEcho(Echo):
@@ -111,13 +107,7 @@ def report(what: str, off: list[float], on: list[float]) -> None:
             "runs": [round(x, 3) for x in shares],
         }
     )
-    cost = statistics.median(shares)
-    figure(
-        f"watching costs of {what}",
-        f"< {MAX_OVERHEAD:.0%}",
-        f"{cost:.1%}",
-        ok=cost < MAX_OVERHEAD,
-    )
+    timing(f"watching costs of {what}", f"{statistics.median(shares):.1%}")
 
 
 if __name__ == "__main__":

@@ -1,11 +1,14 @@
 """The benchmarks import only names that exist, and fail when they miss a target."""
 
 import ast
+import json
+import subprocess
+from contextlib import nullcontext
 from types import SimpleNamespace
 
 import pytest
 
-from benchmarks import planted_bugs, report
+from benchmarks import planted_bugs, release, report
 from tests.repository import tree
 
 
@@ -41,3 +44,38 @@ def test_an_explorer_that_finds_no_planted_bug_fails_its_benchmark(monkeypatch):
 
     with pytest.raises(SystemExit, match="planted bugs found: reached 0 of"):
         report.run_benchmark(planted_bugs.main)
+
+
+def compare_costs(monkeypatch, ours, theirs):
+    """Run `make bench` for one part, whose turns have these costs or errors."""
+    costs = {release.ROOT: iter(ours), "release": iter(theirs)}
+
+    def output_in(folder, *_):
+        cost = next(costs[folder])
+        if isinstance(cost, Exception):
+            raise cost
+        return f"other output\n{json.dumps({'a get': cost})}\n"
+
+    monkeypatch.setattr(release, "output_in", output_in)
+    monkeypatch.setattr(release, "exported", lambda _: nullcontext("release"))
+    monkeypatch.setattr(report, "_missed", [])
+    monkeypatch.setattr("sys.argv", ["release", "--part", "gets"])
+    report.run_benchmark(release.main)
+
+
+def test_one_disturbed_turn_is_no_slowdown(monkeypatch, capsys):
+    compare_costs(monkeypatch, ours=[1.1, 5.0, 1.2], theirs=[1.0, 1.3, 1.0])
+
+    assert "1.10 x (1.1 against 1)" in capsys.readouterr().out
+
+
+def test_a_doubled_cost_fails_although_the_release_was_disturbed(monkeypatch):
+    with pytest.raises(SystemExit, match=r"MISSED a get: reached 2\.00 x"):
+        compare_costs(monkeypatch, ours=[2.0, 2.1, 2.2], theirs=[1.0, 5.0, 5.0])
+
+
+def test_a_part_that_crashes_fails(monkeypatch):
+    crash = subprocess.CalledProcessError(1, "waits")
+
+    with pytest.raises(SystemExit, match="MISSED gets: reached status 1"):
+        compare_costs(monkeypatch, ours=[1.0, crash], theirs=[1.0])

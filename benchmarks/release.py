@@ -1,0 +1,83 @@
+"""What users wait for, beside the last release; `make bench` runs this by default.
+
+Both versions run this checkout's ``benchmarks/waits.py``, in turns, each time in a
+fresh process. Other load only adds to a cost, so a version's least cost counts.
+"""
+
+from __future__ import annotations
+
+import argparse
+import compileall
+import io
+import json
+import os
+import subprocess
+import sys
+import zipfile
+from collections.abc import Iterator
+from contextlib import contextmanager, nullcontext
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+from benchmarks.report import figure, line, run_benchmark
+from benchmarks.waits import PARTS, ROOT
+
+LAST_RELEASE = "df4dcc5a"  # 1.0.1
+TURNS = 3
+MAX_RATIO = 1.4
+"""Halfway between an equal and a doubled cost, which leaves room for noise."""
+
+
+@contextmanager
+def exported(commit: str) -> Iterator[Path]:
+    """Yield a folder with the package and the labs of a commit."""
+    command = ["git", "archive", "--format=zip", commit, "p2pkit", "labs"]
+    done = subprocess.run(command, cwd=ROOT, stdout=subprocess.PIPE, check=False)
+    if done.returncode:
+        sys.exit(f"git cannot export {commit}; a shallow clone needs its full history")
+    with TemporaryDirectory() as folder:
+        zipfile.ZipFile(io.BytesIO(done.stdout)).extractall(folder)
+        yield Path(folder)
+
+
+def output_in(tree: Path, module: str, *arguments: str) -> str:
+    """Run one of this checkout's benchmarks with the package in `tree`."""
+    compileall.compile_dir(tree / "p2pkit", quiet=1)  # or each process would compile it
+    command = [sys.executable, "-m", f"benchmarks.{module}", *arguments]
+    env = os.environ | {"PYTHONPATH": f"{tree}{os.pathsep}{ROOT}"}
+    return subprocess.check_output(command, cwd=tree, env=env, text=True)
+
+
+def compare(part: str, ours: Path, theirs: Path) -> None:
+    """Measure a part in both trees, and judge each of its costs."""
+    runs: dict[Path, list[dict[str, float]]] = {ours: [], theirs: []}
+    for tree in [ours, theirs] * TURNS:
+        output = output_in(tree, "waits", part)
+        runs[tree].append(json.loads(output.splitlines()[-1]))
+    for name in runs[ours][0]:
+        our_costs = [run[name] for run in runs[ours]]
+        their_costs = [run[name] for run in runs[theirs]]
+        line({"measured": name, "ours": our_costs, "theirs": their_costs})
+        ratio = min(our_costs) / min(their_costs)
+        reached = f"{ratio:.2f} x ({min(our_costs):.3g} against {min(their_costs):.3g})"
+        figure(name, f"at most {MAX_RATIO} x", reached, ok=ratio <= MAX_RATIO)
+
+
+def main() -> None:
+    """Compare all or the named parts."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--part", nargs="+", choices=PARTS, default=PARTS)
+    parser.add_argument("--beside", default=LAST_RELEASE, metavar="COMMIT")
+    parser.add_argument("--commit", help="measure it in place of the working tree")
+    asked = parser.parse_args()
+    our_tree = exported(asked.commit) if asked.commit else nullcontext(ROOT)
+    with our_tree as ours, exported(asked.beside) as theirs:
+        for part in asked.part:
+            try:
+                compare(part, ours, theirs)
+            except subprocess.CalledProcessError as error:
+                figure(part, "right results", f"status {error.returncode}", ok=False)
+
+
+if __name__ == "__main__":
+    run_benchmark(main)
