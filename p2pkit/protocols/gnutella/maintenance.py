@@ -3,7 +3,7 @@
 It tries known addresses, a few at a time, until it has enough links. No node controls
 the topology; old servents end up with many links. An idle link is probed with a Ping
 that is not forwarded, and closed if there is no response. A servent with no addresses
-left asks its neighbors for more.
+left asks its neighbors for more. If that brings no link for long, it slows down.
 
 In version 0.4 every Ping was flooded and answered by every servent, which made half of
 all traffic. Since then a servent answers from its host cache. Unsolicited Pongs are
@@ -43,6 +43,13 @@ from p2pkit.protocols.rejoining import Rejoiner
 DIAL_WAIT_S = 0.25
 """How long to wait for the other end of a fixed link to dial before we dial it."""
 
+_EAGER_ROUNDS = 8
+"""Rounds without a new or lost link until the search for links counts as stalled: the
+overlay may be too small for the target degree."""
+
+_SLOW_ROUNDS = 24
+"""A stalled search tries again once in this many rounds: four minutes by default."""
+
 
 class Connector:
     """Opens links until the servent has its target degree."""
@@ -60,6 +67,7 @@ class Connector:
         # Pending joins: the peers still connecting, and the completion callback.
         self._joining: list[tuple[list[Address], Callable[[], None]]] = []
         self.saved_peers: list[Address] = []  # neighbors from before a restart
+        self.fruitless_rounds = 0  # rounds of searching since a link came or went
         is_on = config.rejoin and config.grow  # fixed peers are redialed in each round
         self.rejoiner = Rejoiner(ctx, self._redial, self.linked, is_on=is_on)
 
@@ -109,6 +117,25 @@ class Connector:
         self._retry_known()
         self._dial_candidates()
 
+    def grow_slowly(self) -> None:
+        """Replace `grow` while the search is stalled."""
+        if self.is_retry_due:
+            self.grow()
+
+    def count_round(self) -> None:
+        """Count a round in which links are missing; an isolated node never stalls."""
+        # Once begun, the count goes on: a pending dial hides a missing link.
+        if self.fruitless_rounds or (self.links.open() and self.missing_links()):
+            self.fruitless_rounds += 1
+
+    @property
+    def is_stalled(self) -> bool:
+        return self.fruitless_rounds > _EAGER_ROUNDS
+
+    @property
+    def is_retry_due(self) -> bool:
+        return self.fruitless_rounds % _SLOW_ROUNDS == 0
+
     def missing_links(self) -> int:
         """Return how many links we are short of the target degree; 0 without `grow`."""
         wanted = self.config.degree if self.config.grow else 0
@@ -122,6 +149,7 @@ class Connector:
         return [link.peer for link in self.links.open() if link.is_listening]
 
     def on_up(self, link: Link) -> None:
+        self.fruitless_rounds = 0
         self.rejoiner.forget(link.peer)
         self._awaited.pop(link.peer, None)
         self.ctx.emit(Connected(link.peer, link.role))
@@ -133,6 +161,7 @@ class Connector:
         elif link.stage is Stage.OFFERED and link.peer in self.rejoiner.lost:
             self._follow_referral(link)
         if link.is_open:
+            self.fruitless_rounds = 0
             self.ctx.emit(Disconnected(link.peer))
         elif link.outbound and link.stage is Stage.OPENED:
             self._dial_candidates()  # the dial failed, so try another address
@@ -284,14 +313,27 @@ class Maintenance:
 
     def run_round(self) -> None:
         self._check_idle()
+        self._search()
+
+    def _search(self) -> None:
         self.connector.grow()
         if self.connector.missing_links() > 0:
             for link in self.links.open():
                 self.pongs.ping(link, ttl=2)
 
+    def _search_slowly(self) -> None:
+        self.connector.grow_slowly()
+        if self.connector.is_retry_due:
+            self.pongs.ping(self.ctx.rng.choice(list(self.links.open())), ttl=2)
+
     def _on_timer(self) -> None:
         self._timer = self.ctx.after(self.config.upkeep_s, self._on_timer)
-        self.run_round()
+        self._check_idle()
+        self.connector.count_round()
+        if self.connector.is_stalled:
+            self._search_slowly()
+        else:
+            self._search()
 
     def _check_idle(self) -> None:
         max_rounds = max(2, round(self.config.silence_s / self.config.upkeep_s))

@@ -174,7 +174,7 @@ class UltrapeerConnector(Connector):
         self, ctx: BothContext, config: SupernodesConfig, hosts: HostCache, links: Links
     ) -> None:
         super().__init__(ctx, config, hosts, links)
-        self._tried: Recent[Address, None] = Recent(MAX_TRIED)
+        self._tried: Recent[Address, bool] = Recent(MAX_TRIED)  # True for a leaf
         self._is_referred = False  # whether a bootstrap node has answered
 
     def join(self, contacts: Sequence[Address]) -> Operation[int]:
@@ -194,6 +194,16 @@ class UltrapeerConnector(Connector):
         self._dial_untried()
         self._finish_joins()
 
+    def grow_slowly(self) -> None:
+        """Dial new addresses, and when a retry is due, all but those of leaves."""
+        if self.is_retry_due:
+            # A leaf that becomes an ultrapeer dials us.
+            for peer, is_leaf in list(self._tried.items()):
+                if not is_leaf:
+                    del self._tried[peer]
+        self._promote_leaf()
+        self._dial_untried()
+
     def on_up(self, link: Link) -> None:
         """Handle a new link, whose initiator may have stepped down to a leaf."""
         if not link.outbound and link.greeting.header("x-ultrapeer").lower() == "false":
@@ -208,6 +218,8 @@ class UltrapeerConnector(Connector):
     def on_down(self, link: Link) -> None:
         """Handle a closed or refused link, and look for a replacement."""
         self._is_referred |= link.greeting.line == REFERRAL
+        if link.greeting.line == SHIELDED_LEAF_503 and link.peer in self._tried:
+            self._tried[link.peer] = True
         link.is_broken &= link.role != LEAF  # a lost leaf comes back by itself
         super().on_down(link)
         self._dial_untried()
@@ -240,12 +252,16 @@ class UltrapeerConnector(Connector):
             return self.election.count(ULTRAPEER) < limit
         return self.missing_links() > 0
 
+    def _dial_candidates(self) -> None:
+        if not self.is_stalled:  # or each retry of a dead peer would redial our leaves
+            super()._dial_candidates()
+
     def _dial_untried(self) -> None:
         """Dial one untried address for each missing link."""
         lacking = self.missing_links()
         but = self.links.peers() | set(self._tried)
         for peer in self.hosts.pick(self.ctx.rng, lacking, but):
-            self._tried.put(peer, None)
+            self._tried.put(peer, False)
             self.links.dial(peer)
 
     def _finish_joins(self) -> None:

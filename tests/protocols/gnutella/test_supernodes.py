@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 from collections import Counter
+from itertools import pairwise
 from typing import Any
 
 import pytest
 
-from p2pkit import Cluster
+from p2pkit import Cluster, check
 from p2pkit.classroom.experiments.crawler import crawl
 from p2pkit.core import Address, LocalProtocolError
-from p2pkit.protocols import Supernodes
+from p2pkit.protocols import Gnutella, Supernodes
 from p2pkit.protocols.gnutella import QueryHeard, RoleChanged
 from p2pkit.protocols.gnutella.election import LEAF, ULTRAPEER
 from tests.support.sizes import large
@@ -263,3 +264,114 @@ def test_rejected_leaves_get_slots_at_newly_promoted_ultrapeers(seed: int) -> No
         assert max(one["leaves"] for one in details) <= 20
         slow = [one for one in details if one["speed_kbit"] == 56]
         assert sum(one["role"] == ULTRAPEER for one in slow) <= 1  # the founder
+
+
+# Overlays that are too small for their target degree.
+
+RECOVERY_S = 300  # the time of the overlay contract
+STALLED_S = [600, large(3600)]
+
+MAX_IDLE_BYTES_PER_S = 9
+"""Per node. Keep-alives alone cost up to 9 with six neighbors; 1.0.1 sent over 100."""
+
+
+def small_overlay(protocol: Any, nodes: int, age_s: float, **settings: Any) -> Cluster:
+    cluster = Cluster(
+        protocol, nodes, carrier="virtual", seed=1, progress="none", **settings
+    )
+    cluster.wait_ready().advance(age_s)
+    return cluster
+
+
+def busiest_minute(cluster: Cluster) -> float:
+    """Return the bytes per node and second in the busiest of the next five minutes."""
+    totals = []
+    for _ in range(6):
+        totals.append(sum(x.payload_bytes for x in cluster.counters.sent.values()))
+        cluster.advance(60)
+    most = max(after - before for before, after in pairwise(totals))
+    return most / 60 / len(cluster.alive)
+
+
+@pytest.mark.parametrize(
+    ("protocol", "nodes"), [(Gnutella, 4), (Supernodes, 2), (Supernodes, 6)]
+)
+def test_small_overlay_becomes_quiet(protocol: Any, nodes: int) -> None:
+    """The claim `idle` cannot show this: it compares with a cluster of equal size."""
+    with small_overlay(protocol, nodes, 120) as cluster:
+        assert 0 < busiest_minute(cluster) <= MAX_IDLE_BYTES_PER_S
+
+
+def test_stalled_search_does_not_redial_leaves() -> None:
+    with small_overlay(Supernodes, 6, 20) as cluster:
+        for node in cluster[2:5]:
+            node.take_role("leaf")
+        cluster.kill([5])  # the others go on retrying it
+        cluster.advance(RECOVERY_S)
+        before = sent(cluster, "Greeting")
+
+        cluster.advance(600)
+
+        assert sent(cluster, "Greeting") == before
+
+
+@pytest.mark.parametrize("age_s", STALLED_S)
+@pytest.mark.parametrize(("role", "links"), [("leaf", 3), ("ultrapeer", 4)])
+def test_stalled_overlay_accepts_a_newcomer(role: str, links: int, age_s: int) -> None:
+    with small_overlay(Supernodes, 4, age_s) as cluster:
+        [newcomer] = cluster.add(1)
+        newcomer.take_role(role)
+        newcomer.share("late news")
+        cluster.advance(20)
+
+        assert newcomer.inspect()["ultrapeers"] == links
+        assert len(cluster[1].search("news")) == 1
+
+
+def test_stalled_ultrapeer_promotes_a_leaf_after_refusing_one() -> None:
+    with small_overlay(Supernodes, 1, 0, max_leaves=1, min_uptime_s=500) as cluster:
+        cluster.add(1)
+        cluster.advance(600)
+
+        [newcomer] = cluster.add(1)
+        cluster.advance(30)
+
+        assert indices_with_role(cluster, ULTRAPEER) == [0, 1]
+        assert newcomer.inspect()["ultrapeers"] > 0
+
+
+def test_stalled_ultrapeers_register_again_at_a_restarted_bootstrap_node() -> None:
+    with small_overlay(Supernodes, 1, 0) as cluster:
+        cluster[0].take_role("bootstrap")
+        cluster.add(3)
+        cluster.advance(600)
+        cluster.kill([0])
+        cluster.restart([0])
+
+        [newcomer] = cluster.add(1)
+        cluster.advance(RECOVERY_S)
+
+        assert newcomer.inspect()["ultrapeers"] == 3
+
+
+@pytest.mark.parametrize("age_s", STALLED_S)
+@pytest.mark.parametrize("protocol", [Gnutella, Supernodes])
+def test_stalled_overlay_heals_a_partition(protocol: Any, age_s: int) -> None:
+    with small_overlay(protocol, 4, age_s) as cluster:
+        cluster.partition([[0, 1], [2, 3]])
+        cluster.advance(age_s)
+        assert not check.connected(cluster)
+
+        cluster.heal()
+        cluster.advance(RECOVERY_S)
+
+        assert [len(node.inspect()["links"]) for node in cluster] == [3] * 4
+
+
+@pytest.mark.parametrize("protocol", [Gnutella, Supernodes])
+def test_losing_a_link_resumes_a_stalled_search(protocol: Any) -> None:
+    with small_overlay(protocol, 4, 600) as cluster:
+        cluster[1].disconnect(cluster[2].address)
+        cluster.advance(30)
+
+        assert [len(node.inspect()["links"]) for node in cluster] == [3] * 4
