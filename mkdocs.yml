@@ -142,6 +142,7 @@ nav:
               - reference/labs.md
           - Stability: stability.md
           - Changelog: changelog.md
+          - Upgrading from 0.x: upgrading_0x.md
       - For contributors:
           - Architecture: architecture.md
           - Contributing: contributing.md
