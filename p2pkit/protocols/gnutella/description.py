@@ -19,6 +19,7 @@ from p2pkit.core.description import (
     expect,
 )
 from p2pkit.protocols.gnutella import Dynamic, Flood, Rule, drawing, rules
+from p2pkit.protocols.gnutella.maintenance import SLOW_ROUNDS
 from p2pkit.protocols.gnutella.messages import Query, QueryHit, Vendor
 from p2pkit.protocols.gnutella.random_walk import RandomWalk
 from p2pkit.protocols.gnutella.servent import Gnutella
@@ -130,6 +131,7 @@ _CONTRACT = replace(
     write=_share_text,
     read=_find_text,
     readers=2,
+    age_s=SLOW_ROUNDS * Gnutella.Config().upkeep_s,  # the period of a stalled search
     inherent=(
         Inherent(
             "Files are not replicated, so they leave with the node that shares them.",

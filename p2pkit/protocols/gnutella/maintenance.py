@@ -43,11 +43,11 @@ from p2pkit.protocols.rejoining import Rejoiner
 DIAL_WAIT_S = 0.25
 """How long to wait for the other end of a fixed link to dial before we dial it."""
 
-_EAGER_ROUNDS = 8
+EAGER_ROUNDS = 8
 """Rounds without a new or lost link until the search for links counts as stalled: the
 overlay may be too small for the target degree."""
 
-_SLOW_ROUNDS = 24
+SLOW_ROUNDS = 24
 """A stalled search tries again once in this many rounds: four minutes by default."""
 
 
@@ -130,11 +130,11 @@ class Connector:
 
     @property
     def is_stalled(self) -> bool:
-        return self.fruitless_rounds > _EAGER_ROUNDS
+        return self.fruitless_rounds > EAGER_ROUNDS
 
     @property
     def is_retry_due(self) -> bool:
-        return self.fruitless_rounds % _SLOW_ROUNDS == 0
+        return self.fruitless_rounds % SLOW_ROUNDS == 0
 
     def missing_links(self) -> int:
         """Return how many links we are short of the target degree; 0 without `grow`."""

@@ -11,6 +11,7 @@ import pytest
 from p2pkit import Cluster, check
 from p2pkit.classroom.experiments.crawler import crawl
 from p2pkit.core import Address, LocalProtocolError
+from p2pkit.harness import check_contract
 from p2pkit.protocols import Gnutella, Supernodes
 from p2pkit.protocols.gnutella import QueryHeard, RoleChanged
 from p2pkit.protocols.gnutella.election import LEAF, ULTRAPEER
@@ -272,7 +273,7 @@ RECOVERY_S = 300  # the time of the overlay contract
 STALLED_S = [600, large(3600)]
 
 MAX_IDLE_BYTES_PER_S = 9
-"""Per node. Keep-alives alone cost up to 9 with six neighbors; 1.0.1 sent over 100."""
+"""Per node. Keep-alives alone cost up to 9 with six neighbors; a search costs far more."""
 
 
 def small_overlay(protocol: Any, nodes: int, age_s: float, **settings: Any) -> Cluster:
@@ -294,7 +295,7 @@ def busiest_minute(cluster: Cluster) -> float:
 
 
 @pytest.mark.parametrize(
-    ("protocol", "nodes"), [(Gnutella, 4), (Supernodes, 2), (Supernodes, 6)]
+    ("protocol", "nodes"), [(Gnutella, 4), (Supernodes, 3), (Supernodes, 6)]
 )
 def test_small_overlay_becomes_quiet(protocol: Any, nodes: int) -> None:
     """The claim `idle` cannot show this: it compares with a cluster of equal size."""
@@ -375,3 +376,11 @@ def test_losing_a_link_resumes_a_stalled_search(protocol: Any) -> None:
         cluster.advance(30)
 
         assert [len(node.inspect()["links"]) for node in cluster] == [3] * 4
+
+
+@pytest.mark.slow
+def test_idle_claim_averages_over_the_retries_of_a_stalled_search() -> None:
+    """Three nodes remain; one minute with a retry in it would exceed the limit."""
+    verdict = check_contract(Supernodes, "leaves", seed=1, nodes=6)
+
+    assert verdict or "inherent" in verdict.evidence, verdict
