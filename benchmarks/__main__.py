@@ -15,7 +15,8 @@ from typing import Any
 
 from benchmarks.report import figure, run_benchmark, table
 
-SUPPORT_MODULES = {"dht_systems", "echo", "loopback", "report", "synthetic", "waits"}
+SUPPORT_MODULES = {"dht_systems", "echo", "loopback", "report", "synthetic"}
+SUPPORT_MODULES |= {"trees", "waits"}
 NEED_ARGUMENTS = {"torrent_clients"}
 """Benchmarks that compare with another environment."""
 

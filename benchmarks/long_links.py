@@ -15,8 +15,8 @@ from itertools import product
 from random import Random
 from typing import Any
 
-from benchmarks.release import exported, output_in
 from benchmarks.report import figure, line, run_benchmark
+from benchmarks.trees import exported, output_in
 from p2pkit import Cluster
 from p2pkit.faults import Bandwidth, Constant
 from p2pkit.protocols import Chord, Kademlia

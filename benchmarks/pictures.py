@@ -1,4 +1,4 @@
-"""Time to draw large overlays: layout, SVG, PNG, and a space-time diagram.
+"""Time to draw large overlays: layout, PNG, and a space-time diagram.
 
 Run as ``python -m benchmarks pictures``. Reports the median CPU time of five runs,
 which is what a user waits on an otherwise idle machine.
@@ -69,10 +69,6 @@ def main() -> None:
         layouter.update(graph)
 
     report_time(f"one node joins {NODES:,} by force", join)
-    report_time(
-        f"still of {NODES:,} nodes as SVG",
-        lambda: still(graph, layout="circle").svg(),
-    )
     names = list(graph)[:40]
     flights = [
         MessageTransit(

@@ -4,48 +4,20 @@ Both versions run this checkout's ``benchmarks/waits.py``, in turns, each time i
 fresh process. Other load only adds to a cost, so a version's least cost counts.
 """
 
-from __future__ import annotations
-
 import argparse
-import compileall
-import io
 import json
-import os
 import subprocess
-import sys
-import zipfile
-from collections.abc import Iterator
-from contextlib import contextmanager, nullcontext
+from contextlib import nullcontext
 from pathlib import Path
-from tempfile import TemporaryDirectory
 
 from benchmarks.report import figure, line, run_benchmark
-from benchmarks.waits import PARTS, ROOT
+from benchmarks.trees import ROOT, exported, output_in
+from benchmarks.waits import PARTS
 
 LAST_RELEASE = "df4dcc5a"  # 1.0.1
 TURNS = 3
 MAX_RATIO = 1.4
 """Halfway between an equal and a doubled cost, which leaves room for noise."""
-
-
-@contextmanager
-def exported(commit: str) -> Iterator[Path]:
-    """Yield a folder with the package and the labs of a commit."""
-    command = ["git", "archive", "--format=zip", commit, "p2pkit", "labs"]
-    done = subprocess.run(command, cwd=ROOT, stdout=subprocess.PIPE, check=False)
-    if done.returncode:
-        sys.exit(f"git cannot export {commit}; a shallow clone needs its full history")
-    with TemporaryDirectory() as folder:
-        zipfile.ZipFile(io.BytesIO(done.stdout)).extractall(folder)
-        yield Path(folder)
-
-
-def output_in(tree: Path, module: str, *arguments: str) -> str:
-    """Run one of this checkout's benchmarks with the package in `tree`."""
-    compileall.compile_dir(tree / "p2pkit", quiet=1)  # or each process would compile it
-    command = [sys.executable, "-m", f"benchmarks.{module}", *arguments]
-    env = os.environ | {"PYTHONPATH": f"{tree}{os.pathsep}{ROOT}"}
-    return subprocess.check_output(command, cwd=tree, env=env, text=True)
 
 
 def compare(part: str, ours: Path, theirs: Path) -> None:

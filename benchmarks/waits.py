@@ -3,8 +3,6 @@
 Work in one process costs processor time, and waiting for others costs wall time.
 """
 
-from __future__ import annotations
-
 import re
 import sys
 import tempfile
@@ -13,7 +11,6 @@ import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import wait
 from functools import partial
-from pathlib import Path
 from typing import Any
 
 import psutil
@@ -31,12 +28,12 @@ from benchmarks import (
 )
 from benchmarks.report import line
 from benchmarks.synthetic import Overlay
+from benchmarks.trees import ROOT
 from p2pkit import Cluster, measure_cost, watch
 from p2pkit.core import Address, Message, MsgpackCodec, P2PError, Protocol
 from p2pkit.protocols import Chord, Kademlia
 from p2pkit.view import still
 
-ROOT = Path(__file__).parents[1]
 NODES = 32
 GETS = 1000
 FAILURES = 300
