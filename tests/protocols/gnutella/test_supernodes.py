@@ -273,7 +273,7 @@ RECOVERY_S = 300  # the time of the overlay contract
 STALLED_S = [600, large(3600)]
 
 MAX_IDLE_BYTES_PER_S = 9
-"""Per node. Keep-alives alone cost up to 9 with six neighbors; a search costs far more."""
+"""Per node: the most that keep-alives cost with six neighbors."""
 
 
 def small_overlay(protocol: Any, nodes: int, age_s: float, **settings: Any) -> Cluster:
