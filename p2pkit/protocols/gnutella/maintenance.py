@@ -122,6 +122,10 @@ class Connector:
         if self.is_retry_due:
             self.grow()
 
+    def asks_for_addresses(self) -> bool:
+        """Return whether a stalled search asks a neighbor in this round."""
+        return self.is_retry_due
+
     def count_round(self) -> None:
         """Count a round in which links are missing; an isolated node never stalls."""
         # Once begun, the count goes on: a pending dial hides a missing link.
@@ -323,7 +327,7 @@ class Maintenance:
 
     def _search_slowly(self) -> None:
         self.connector.grow_slowly()
-        if self.connector.is_retry_due:
+        if self.connector.asks_for_addresses():
             self.pongs.ping(self.ctx.rng.choice(list(self.links.open())), ttl=2)
 
     def _on_timer(self) -> None:

@@ -204,6 +204,10 @@ class UltrapeerConnector(Connector):
         self._promote_leaf()
         self._dial_untried()
 
+    def asks_for_addresses(self) -> bool:
+        """Ask in every round as a leaf, since a new ultrapeer cannot dial us."""
+        return self.is_retry_due or self.election.is_leaf
+
     def on_up(self, link: Link) -> None:
         """Handle a new link, whose initiator may have stepped down to a leaf."""
         if not link.outbound and link.greeting.header("x-ultrapeer").lower() == "false":

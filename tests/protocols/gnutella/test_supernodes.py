@@ -329,6 +329,26 @@ def test_stalled_overlay_accepts_a_newcomer(role: str, links: int, age_s: int) -
         assert len(cluster[1].search("news")) == 1
 
 
+@pytest.mark.parametrize("age_s", [200, 320, large(3600)])
+def test_stalled_leaves_find_a_new_ultrapeer_before_the_old_die(age_s: int) -> None:
+    with small_overlay(Supernodes, 6, 0) as cluster:
+        leaves = cluster[2:]
+        for leaf in leaves:
+            leaf.take_role("leaf")
+        leaves[0].share("quiet song")
+        cluster.advance(age_s)
+        assert busiest_minute(cluster) <= MAX_IDLE_BYTES_PER_S
+        [newcomer] = cluster.add(1)
+        newcomer.take_role("ultrapeer")
+        cluster.advance(30)
+
+        cluster.kill([0, 1])
+        cluster.advance(RECOVERY_S)
+
+        assert [leaf.inspect()["ultrapeers"] for leaf in leaves] == [1] * 4
+        assert len(newcomer.search("song")) == 1
+
+
 def test_stalled_ultrapeer_promotes_a_leaf_after_refusing_one() -> None:
     with small_overlay(Supernodes, 1, 0, max_leaves=1, min_uptime_s=500) as cluster:
         cluster.add(1)
