@@ -15,13 +15,14 @@ from typing import Any, NamedTuple
 
 import psutil
 
-from benchmarks.report import figure, line, run_benchmark, table, timing
+from benchmarks.report import at_most, figure, line, run_benchmark, table, timing
 from p2pkit import Cluster
 from p2pkit.protocols import Kademlia
 
 RUNS = 3
 LOOKUPS = 1_000
 LIMIT_S = 600.0
+HOST_MB, NODE_MB = 45.0, 0.15
 MB = 1e6
 
 
@@ -119,8 +120,8 @@ def report_memory(rows: dict[Case, dict[str, Any]]) -> None:
     host_mb = light["host_mb"]
     more = CASES[1].nodes / CASES[1].processes - 1
     node_mb = (full["private_mb"] - light["private_mb"]) / more
-    timing("memory of a host process", f"{host_mb:.1f} MB")
-    timing("memory of a node", f"{node_mb:.3f} MB")
+    at_most("MB of a host process", HOST_MB, host_mb)
+    at_most("MB of a node", NODE_MB, node_mb)
 
 
 def main() -> None:

@@ -40,6 +40,7 @@ def _run(protocol: str, nodes: int, converged: bool, lookups: int) -> Run:
         dht.wait_ready().call_many(calls, in_flight=1000)
         cpu_s = process_time() - began_s
         sample = [len(dht[index].neighbors()) for index in range(100)]
+    assert all(sample), "a node has no contacts"
     return Run(cpu_s, nodes * mean(sample))
 
 

@@ -36,7 +36,8 @@ MEASURE = """async (lasts_ms) => {
     const { stats } = document.querySelector(".p2pkit").view;
     stats.reset();
     const hz = await stats.measure(lasts_ms);
-    return { hz, middle_ms: stats.lag(0.5), late_ms: stats.lag(0.95) };
+    const lag = (share) => stats.lag(share) ?? Infinity; // no mark was painted
+    return { hz, middle_ms: lag(0.5), late_ms: lag(0.95) };
 }"""
 
 WALL_CLOCK = (
@@ -153,7 +154,7 @@ def report_growth(lags_ms: list[float]) -> None:
         f"lag over a minute, {LAG_NODES} nodes",
         "at most doubles",
         f"{first_ms:.0f} ms, then {last_ms:.0f} ms",
-        ok=last_ms <= max(2 * first_ms, NOISE_MS),
+        ok=last_ms < max(2 * first_ms, NOISE_MS),
     )
 
 

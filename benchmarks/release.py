@@ -24,7 +24,12 @@ def compare(part: str, ours: Path, theirs: Path) -> None:
     """Measure a part in both trees, and judge each of its costs."""
     runs: dict[Path, list[dict[str, float]]] = {ours: [], theirs: []}
     for tree in [ours, theirs] * TURNS:
-        output = output_in(tree, "waits", part)
+        try:
+            output = output_in(tree, "waits", part)
+        except subprocess.CalledProcessError:
+            whose = "our" if tree == ours else "the other"
+            figure(part, "right results", f"an error in {whose} version", ok=False)
+            return
         runs[tree].append(json.loads(output.splitlines()[-1]))
     for name in runs[ours][0]:
         our_costs = [run[name] for run in runs[ours]]
@@ -45,10 +50,7 @@ def main() -> None:
     our_tree = exported(asked.commit) if asked.commit else nullcontext(ROOT)
     with our_tree as ours, exported(asked.beside) as theirs:
         for part in asked.part:
-            try:
-                compare(part, ours, theirs)
-            except subprocess.CalledProcessError as error:
-                figure(part, "right results", f"status {error.returncode}", ok=False)
+            compare(part, ours, theirs)
 
 
 if __name__ == "__main__":

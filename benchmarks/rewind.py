@@ -34,6 +34,7 @@ def measure(name: str) -> list[float]:
             before_s = time.process_time()
             session.run_command("rewind", {"at_s": began_s + moment_s})
             took_s.append(time.process_time() - before_s)
+            assert began_s + moment_s - 1 < cluster.now() <= began_s + moment_s + 1e-6
         session.close()
     return took_s
 

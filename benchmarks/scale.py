@@ -21,7 +21,7 @@ from p2pkit import Cluster
 from p2pkit.protocols import Kademlia
 
 VALUES, GETS = 20, 200
-GROWTH_LIMITS = ("a get", "get_ms", 3), ("a join's message", "join_us_a_message", 2)
+GROWTH_LIMITS = ("a get", "get_ms", 2), ("a join's message", "join_us_a_message", 2)
 """From 1,000 to 10,000 nodes; work that visits every node would grow ten times."""
 
 

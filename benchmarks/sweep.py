@@ -6,7 +6,7 @@ import tempfile
 import time
 from typing import Any
 
-from benchmarks.report import run_benchmark, timing
+from benchmarks.report import at_most, run_benchmark, timing
 from p2pkit.harness import sweep
 
 
@@ -33,8 +33,7 @@ def main() -> None:
         cached_s = measure(cache=folder)
     reached = f"{one_s / two_s:.2f} times ({one_s:.1f} s, {two_s:.1f} s)"
     timing("sweep on two cores against one", reached)
-    reached = f"{one_s / cached_s:.0f} times ({cached_s:.2f} s)"
-    timing("sweep from its cache against one core", reached)
+    at_most("sweep from its cache, of the time on one core", 0.1, cached_s / one_s)
 
 
 if __name__ == "__main__":

@@ -20,7 +20,7 @@ def exported(commit: str) -> Iterator[Path]:
     command = ["git", "archive", "--format=zip", commit, "p2pkit", "labs"]
     done = subprocess.run(command, cwd=ROOT, stdout=subprocess.PIPE, check=False)
     if done.returncode:
-        sys.exit(f"git cannot export {commit}; a shallow clone needs its full history")
+        sys.exit(f"cannot export {commit}: check its name, or fetch the full history")
     with TemporaryDirectory() as folder:
         zipfile.ZipFile(io.BytesIO(done.stdout)).extractall(folder)
         yield Path(folder)

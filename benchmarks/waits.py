@@ -1,4 +1,4 @@
-"""The parts of the benchmark ``release``; each yields costs, and checks its results.
+"""The parts of the benchmark ``release``; each yields named costs.
 
 Work in one process costs processor time, and waiting for others costs wall time.
 """
@@ -40,7 +40,7 @@ FAILURES = 300
 MESSAGES = 10_000
 SETTLE_S = 2.0
 SPAN_S = 3.0
-IDLE_PERCENT = 2.0
+IDLE_PERCENT = 1.0
 """A smaller share of a core counts as this much, since its ratio would be noise."""
 
 Costs = Iterator[tuple[str, float]]
@@ -168,10 +168,11 @@ def cost() -> Costs:
         began_s = time.process_time()
         with measure_cost(cluster) as measured:
             cluster[0].serve()
+        yield f"measuring {MESSAGES:,} messages, s", time.process_time() - began_s
+        assert len(measured.packets) >= MESSAGES
+        began_s = time.process_time()
         view.still().svg()
-        took_s = time.process_time() - began_s
-    assert len(measured.packets) >= MESSAGES
-    yield f"measuring and drawing {MESSAGES:,} messages, s", took_s
+        yield f"drawing {MESSAGES:,} messages, s", time.process_time() - began_s
 
 
 def frames() -> Costs:
@@ -209,8 +210,11 @@ def idle() -> Costs:
 def picture() -> Costs:
     """Lay out and draw a large overlay."""
     graph = pictures.overlay()
-    took_s = pictures.took_s(lambda: still(graph, layout="force").svg())
-    yield f"a still of {len(graph):,} nodes, s", took_s
+
+    def draw() -> None:
+        assert still(graph, layout="force").svg().count("<circle") >= len(graph)
+
+    yield f"a still of {len(graph):,} nodes, s", pictures.took_s(draw)
 
 
 def rewinding() -> Costs:

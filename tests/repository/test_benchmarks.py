@@ -77,5 +77,5 @@ def test_a_doubled_cost_fails_although_the_release_was_disturbed(monkeypatch):
 def test_a_part_that_crashes_fails(monkeypatch):
     crash = subprocess.CalledProcessError(1, "waits")
 
-    with pytest.raises(SystemExit, match="MISSED gets: reached status 1"):
+    with pytest.raises(SystemExit, match="MISSED gets: reached an error in our"):
         compare_costs(monkeypatch, ours=[1.0, crash], theirs=[1.0])
