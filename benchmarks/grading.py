@@ -184,7 +184,7 @@ def _write_submissions(folder: Path, submissions: list[Submission], slug: str) -
     for number, one in enumerate(submissions):
         student = f"s{number:03}"
         rows.append(f"{student},Student{number:03} Of This Class,{98000 + number}")
-        texts = ["{}", one.text] if number % 7 == 0 else [one.text]
+        texts = ["{}", one.text] if number % 7 == 3 else [one.text]
         for attempt, text in enumerate(texts):
             path = download / _name(number, student, attempt, slug)
             path.parent.mkdir(parents=True, exist_ok=True)

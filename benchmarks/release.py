@@ -7,6 +7,7 @@ fresh process. Other load only adds to a cost, so a version's least cost counts.
 import argparse
 import json
 import subprocess
+from collections import defaultdict
 from contextlib import nullcontext
 from pathlib import Path
 
@@ -15,28 +16,32 @@ from benchmarks.trees import ROOT, exported, output_in
 from benchmarks.waits import PARTS
 
 LAST_RELEASE = "df4dcc5a"  # 1.0.1
-TURNS = 3
-MAX_RATIO = 1.4
-"""Halfway between an equal and a doubled cost, which leaves room for noise."""
+MAX_RATIO = 1.4  # about halfway between an equal and a doubled cost
+CLEAR_RATIO = 1.2
+MIN_TURNS, MAX_TURNS = 2, 5
+"""A part gets more turns while one of its ratios is above `CLEAR_RATIO`."""
 
 
-def compare(part: str, ours: Path, theirs: Path) -> None:
+def compare(part: str, our_tree: Path, their_tree: Path) -> None:
     """Measure a part in both trees, and judge each of its costs."""
-    runs: dict[Path, list[dict[str, float]]] = {ours: [], theirs: []}
-    for tree in [ours, theirs] * TURNS:
-        try:
-            output = output_in(tree, "waits", part)
-        except subprocess.CalledProcessError:
-            whose = "our" if tree == ours else "the other"
-            figure(part, "right results", f"an error in {whose} version", ok=False)
-            return
-        runs[tree].append(json.loads(output.splitlines()[-1]))
-    for name in runs[ours][0]:
-        our_costs = [run[name] for run in runs[ours]]
-        their_costs = [run[name] for run in runs[theirs]]
-        line({"measured": name, "ours": our_costs, "theirs": their_costs})
-        ratio = min(our_costs) / min(their_costs)
-        reached = f"{ratio:.2f} x ({min(our_costs):.3g} against {min(their_costs):.3g})"
+    ours: dict[str, list[float]] = defaultdict(list)
+    theirs: dict[str, list[float]] = defaultdict(list)
+    for turn in range(1, MAX_TURNS + 1):
+        for tree, costs in (our_tree, ours), (their_tree, theirs):
+            try:
+                output = output_in(tree, "waits", part)
+            except subprocess.CalledProcessError:
+                whose = "our" if tree == our_tree else "the other"
+                figure(part, "right results", f"an error in {whose} version", ok=False)
+                return
+            for name, cost in json.loads(output.splitlines()[-1]).items():
+                costs[name].append(cost)
+        ratios = {name: min(ours[name]) / min(theirs[name]) for name in ours}
+        if turn >= MIN_TURNS and max(ratios.values()) <= CLEAR_RATIO:
+            break
+    for name, ratio in ratios.items():
+        line({"measured": name, "ours": ours[name], "theirs": theirs[name]})
+        reached = f"{ratio:.2f} x ({min(ours[name]):g} against {min(theirs[name]):g})"
         figure(name, f"at most {MAX_RATIO} x", reached, ok=ratio <= MAX_RATIO)
 
 

@@ -40,8 +40,6 @@ FAILURES = 300
 MESSAGES = 10_000
 SETTLE_S = 2.0
 SPAN_S = 3.0
-IDLE_PERCENT = 1.0
-"""A smaller share of a core counts as this much, since its ratio would be noise."""
 
 Costs = Iterator[tuple[str, float]]
 
@@ -176,13 +174,19 @@ def cost() -> Costs:
 
 
 def frames() -> Costs:
-    """Show an overlay that is too large for the browser's full frame rate."""
+    """Show a large overlay; the script's time also shows a slowdown at 60 Hz."""
     with live.chromium() as browser:
-        _, (tab, view) = live.on_page(browser, Overlay(2000), wall=True)
+        first_s, (tab, view) = live.on_page(browser, Overlay(2000), wall=True)
         with view:
             tab.wait_for_timeout(1000 * SETTLE_S)
+            devtools = tab.context.new_cdp_session(tab)
+            devtools.send("Performance.enable")  # its durations start at 0
             rate_hz = tab.evaluate(live.MEASURE, 1000 * SPAN_S)["hz"]
-    yield "a frame of 2,000 nodes in Chromium, ms", 1000 / rate_hz
+            metrics = devtools.send("Performance.getMetrics")["metrics"]
+    [script_s] = [row["value"] for row in metrics if row["name"] == "ScriptDuration"]
+    yield "the first frame of 2,000 nodes in Chromium, s", first_s
+    yield "from one frame to the next, ms", 1000 / rate_hz
+    yield "JavaScript for a frame, ms", 1000 * script_s / (rate_hz * SPAN_S)
 
 
 def idle() -> Costs:
@@ -202,9 +206,10 @@ def idle() -> Costs:
                 own_s = time.process_time() - own_s
                 all_s = cluster_speed.processor_s() - all_s
                 yield f"threads of a watched {name}", threading.active_count()
-        for who, used_s in ("the caller", own_s), ("with hosts and browser", all_s):
-            percent = max(IDLE_PERCENT, 100 * used_s / SPAN_S)
-            yield f"an idle view of {name}, {who}, % of a core", percent
+        # The ratio of smaller shares would be noise.
+        for who, used_s, least in ("caller", own_s, 1), ("all processes", all_s, 6):
+            percent = max(least, 100 * used_s / SPAN_S)
+            yield f"idle view of {name}, {who}, % of a core ({least} or more)", percent
 
 
 def picture() -> Costs:

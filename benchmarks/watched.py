@@ -11,6 +11,7 @@ import operator
 import statistics
 import threading
 import time
+from collections import deque
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import NamedTuple
@@ -58,20 +59,12 @@ def rate(cluster: Cluster) -> Rate:
 
 
 @contextmanager
-def feed(cluster: Cluster) -> Iterator[list[int]]:
-    """Read a feed in a thread, as a view does; count frames, marks and drops."""
-    counts = [0, 0, 0]
-
-    def read() -> None:
-        for frame in frames:
-            counts[0] += 1
-            counts[1] += len(frame.marks)
-            counts[2] += frame.let_go
-
+def feed(cluster: Cluster) -> Iterator[None]:
+    """Read a feed in a thread, as a view does."""
     with cluster.frames() as frames:
-        reader = threading.Thread(target=read, daemon=True)
+        reader = threading.Thread(target=deque, args=[frames, 0], daemon=True)
         reader.start()
-        yield counts
+        yield
     reader.join()
 
 
@@ -84,10 +77,9 @@ def main() -> None:
             node.ask(after)
         off.append(rate(cluster))
         for _ in range(ROUNDS):
-            with feed(cluster) as counts:
+            with feed(cluster):
                 on.append(rate(cluster))
             off.append(rate(cluster))
-    line({"what": "last feed", "unit": "frames, marks, let go", "runs": counts})
     for kind, label in (("wall", "throughput"), ("cpu", "messages a host CPU second")):
         report(label, [getattr(x, kind) for x in off], [getattr(x, kind) for x in on])
 
@@ -95,18 +87,7 @@ def main() -> None:
 def report(what: str, off: list[float], on: list[float]) -> None:
     """Print the rates for one clock, and the overhead of watching."""
     shares = [1 - x / statistics.mean(off[i : i + 2]) for i, x in enumerate(on)]
-    for label, runs in (("not watched", off), ("watched", on)):
-        unit = "messages/s"
-        line(
-            {"what": f"{what}, {label}", "unit": unit, "runs": [round(x) for x in runs]}
-        )
-    line(
-        {
-            "what": f"{what}, cost",
-            "unit": "share",
-            "runs": [round(x, 3) for x in shares],
-        }
-    )
+    line({"what": what, "unit": "messages/s", "not watched": off, "watched": on})
     timing(f"watching costs of {what}", f"{statistics.median(shares):.1%}")
 
 

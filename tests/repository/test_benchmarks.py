@@ -63,15 +63,15 @@ def compare_costs(monkeypatch, ours, theirs):
     report.run_benchmark(release.main)
 
 
-def test_one_disturbed_turn_is_no_slowdown(monkeypatch, capsys):
-    compare_costs(monkeypatch, ours=[1.1, 5.0, 1.2], theirs=[1.0, 1.3, 1.0])
+def test_disturbed_turns_are_no_slowdown(monkeypatch, capsys):
+    compare_costs(monkeypatch, ours=[1.5, 5.0, 1.1], theirs=[1.0, 1.3, 1.0])
 
     assert "1.10 x (1.1 against 1)" in capsys.readouterr().out
 
 
 def test_a_doubled_cost_fails_although_the_release_was_disturbed(monkeypatch):
     with pytest.raises(SystemExit, match=r"MISSED a get: reached 2\.00 x"):
-        compare_costs(monkeypatch, ours=[2.0, 2.1, 2.2], theirs=[1.0, 5.0, 5.0])
+        compare_costs(monkeypatch, ours=[2.0] * 5, theirs=[5.0, 1.5, 1.0, 5.0, 5.0])
 
 
 def test_a_part_that_crashes_fails(monkeypatch):
