@@ -195,11 +195,11 @@ class UltrapeerConnector(Connector):
         self._finish_joins()
 
     def grow_slowly(self) -> None:
-        """Dial new addresses, and when a retry is due, all but those of leaves."""
+        """Dial new addresses, and when a retry is due, the old ones."""
         if self.is_retry_due:
-            # A leaf that becomes an ultrapeer dials us.
             for peer, is_leaf in list(self._tried.items()):
-                if not is_leaf:
+                # A leaf that becomes an ultrapeer dials ultrapeers, but no leaves.
+                if self.election.is_leaf or not is_leaf:
                     del self._tried[peer]
         self._promote_leaf()
         self._dial_untried()

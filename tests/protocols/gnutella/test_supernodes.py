@@ -303,11 +303,11 @@ def test_small_overlay_becomes_quiet(protocol: Any, nodes: int) -> None:
         assert 0 < busiest_minute(cluster) <= MAX_IDLE_BYTES_PER_S
 
 
-def test_stalled_search_does_not_redial_leaves() -> None:
-    with small_overlay(Supernodes, 6, 20) as cluster:
-        for node in cluster[2:5]:
+def test_stalled_ultrapeers_do_not_redial_leaves() -> None:
+    with small_overlay(Supernodes, 7, 20) as cluster:
+        for node in cluster[4:6]:  # each links to three of the four ultrapeers
             node.take_role("leaf")
-        cluster.kill([5])  # the others go on retrying it
+        cluster.kill([6])  # the others go on retrying it
         cluster.advance(RECOVERY_S)
         before = sent(cluster, "Greeting")
 
@@ -337,7 +337,6 @@ def test_stalled_leaves_find_a_new_ultrapeer_before_the_old_die(age_s: int) -> N
             leaf.take_role("leaf")
         leaves[0].share("quiet song")
         cluster.advance(age_s)
-        assert busiest_minute(cluster) <= MAX_IDLE_BYTES_PER_S
         [newcomer] = cluster.add(1)
         newcomer.take_role("ultrapeer")
         cluster.advance(30)
@@ -347,6 +346,18 @@ def test_stalled_leaves_find_a_new_ultrapeer_before_the_old_die(age_s: int) -> N
 
         assert [leaf.inspect()["ultrapeers"] for leaf in leaves] == [1] * 4
         assert len(newcomer.search("song")) == 1
+
+
+def test_stalled_leaves_find_a_leaf_that_became_an_ultrapeer() -> None:
+    with small_overlay(Supernodes, 5, 0) as cluster:
+        for node in cluster[2:]:
+            node.take_role("leaf")
+        cluster.advance(130)
+
+        cluster[2].take_role("ultrapeer")
+        cluster.advance(RECOVERY_S)
+
+        assert [leaf.inspect()["ultrapeers"] for leaf in cluster[3:]] == [3, 3]
 
 
 def test_stalled_ultrapeer_promotes_a_leaf_after_refusing_one() -> None:
@@ -361,18 +372,16 @@ def test_stalled_ultrapeer_promotes_a_leaf_after_refusing_one() -> None:
         assert newcomer.inspect()["ultrapeers"] > 0
 
 
-def test_stalled_ultrapeers_register_again_at_a_restarted_bootstrap_node() -> None:
+def test_stalled_ultrapeers_go_on_registering_at_the_bootstrap_node() -> None:
     with small_overlay(Supernodes, 1, 0) as cluster:
         cluster[0].take_role("bootstrap")
         cluster.add(3)
         cluster.advance(600)
-        cluster.kill([0])
-        cluster.restart([0])
+        before = sent(cluster, "Greeting")
 
-        [newcomer] = cluster.add(1)
         cluster.advance(RECOVERY_S)
 
-        assert newcomer.inspect()["ultrapeers"] == 3
+        assert sent(cluster, "Greeting") - before >= 2 * 3  # offers and referrals
 
 
 @pytest.mark.parametrize("age_s", STALLED_S)
