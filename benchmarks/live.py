@@ -154,7 +154,7 @@ def report_growth(lags_ms: list[float]) -> None:
         f"lag over a minute, {LAG_NODES} nodes",
         "at most doubles",
         f"{first_ms:.0f} ms, then {last_ms:.0f} ms",
-        ok=last_ms < max(2 * first_ms, NOISE_MS),
+        ok=last_ms <= max(2 * first_ms, NOISE_MS) < float("inf"),
     )
 
 
