@@ -15,10 +15,14 @@ needs_tshark = pytest.mark.skipif(
     reason="tshark is not installed: apt-get install tshark",
 )
 
+BY_CONTENT = ("-o", "udp.try_heuristic_first:TRUE")
+"""Makes tshark recognize a datagram by its content before its port. The system may give
+a socket a port that Wireshark assigns to another protocol, such as 54328."""
+
 
 def tshark(path: Path, *options: str) -> list[str]:
     """Return the lines that tshark prints for a capture."""
-    command = ["tshark", "-n", "-r", str(path), *options]
+    command = ["tshark", "-n", "-r", str(path), *BY_CONTENT, *options]
     done = subprocess.run(command, capture_output=True, text=True, check=True)
     return done.stdout.splitlines()
 

@@ -6,7 +6,6 @@ import asyncio
 import os
 import shutil
 import socket
-import subprocess
 from pathlib import Path
 
 import pytest
@@ -16,6 +15,7 @@ from p2pkit.net import Network
 from p2pkit.protocols import Kademlia
 from tests.protocols.kademlia.krpc_client import KrpcClient, Signer
 from tests.support.dumpcap import capture
+from tests.support.wireshark import tshark
 
 pytestmark = [
     pytest.mark.slow,
@@ -90,13 +90,6 @@ def trigger_errors(node: Address) -> None:
         last.bind(("127.255.41.208", 0))
         last.connect(last.getsockname())
         last.send(b"d1:ad2:id20:" + SENTINEL + b"e1:q4:ping1:t2:zz1:y1:qe")
-
-
-def tshark(path: Path, *options: str) -> list[str]:
-    """Return the lines that tshark prints for a capture."""
-    command = ["tshark", "-n", "-r", str(path), *options]
-    done = subprocess.run(command, capture_output=True, text=True, check=True)
-    return done.stdout.splitlines()
 
 
 @pytest.fixture(scope="module")
