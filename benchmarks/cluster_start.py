@@ -22,7 +22,8 @@ from p2pkit.protocols import Kademlia
 RUNS = 3
 LOOKUPS = 1_000
 LIMIT_S = 600.0
-HOST_MB, NODE_MB = 45.0, 0.15
+HOST_MB = 45.0
+NODE_MB = 0.12  # 0.1 is too little: with its contacts, one of 1,000 nodes takes 0.114
 MB = 1e6
 
 

@@ -145,13 +145,16 @@ def show(medians: dict[str, dict[str, float]], nodes: int) -> None:
 
 
 def judge(system: str, nodes: int, runs: list[dict[str, Any]], rounds: int) -> None:
-    """Judge our answers and datagrams; a round that crashed has no answers."""
+    """Judge our answers, datagrams and memory; a round that crashed has no answers."""
     right = sum(run["right"] for run in runs)
     wrong = rounds * (SERIAL_GETS + PARALLEL_GETS) - right
     at_most(f"{system}: gets that failed, {nodes} nodes", 0, wrong)
     if runs and system == "ours":
         datagrams = statistics.median(run["datagrams_per_get"] for run in runs)
         at_most(f"datagrams a get, {nodes} nodes", 12 if nodes <= 64 else 16, datagrams)
+        node_mb = statistics.median(run["mb_per_node"] for run in runs)
+        # More nodes mean more contacts for each: one of 256 takes 0.105 MB.
+        at_most(f"MB a node, {nodes} nodes", 0.1 if nodes <= 64 else 0.12, node_mb)
 
 
 def main() -> None:

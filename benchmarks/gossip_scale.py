@@ -28,6 +28,8 @@ from p2pkit.protocols.rumor import Learned
 NODES, LARGE_NODES, RUNS = 10_000, 100_000, 3
 ROUND_S, LATENCY_S, K, RUN_S = 0.2, 0.01, 2, 20.0
 """The defaults of `Rumor` and of virtual time, and long enough for a rumor to end."""
+MAX_MEMORY_GROWTH = 12  # for ten times the nodes; quadratic growth would give 100
+MAX_TIME_GROWTH = 16  # wider, since times are noisy: runs of one version give 10 to 14
 
 
 class Cost(NamedTuple):
@@ -140,8 +142,9 @@ def main() -> None:
     if is_large:
         large = measure("rumor", spread, LARGE_NODES)
         what = "a rumor among 100,000 nodes, against 10,000"
-        at_most(f"{what}: time", 20, large.time_s / time_s["rumor"])
-        at_most(f"{what}: memory", 12, large.memory_mb / costs["rumor"][0].memory_mb)
+        at_most(f"{what}: time", MAX_TIME_GROWTH, large.time_s / time_s["rumor"])
+        memory_growth = large.memory_mb / costs["rumor"][0].memory_mb
+        at_most(f"{what}: memory", MAX_MEMORY_GROWTH, memory_growth)
 
 
 if __name__ == "__main__":
