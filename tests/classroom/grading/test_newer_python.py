@@ -1,0 +1,63 @@
+"""Points that may be lost to a newer Python than the grader's are reported."""
+
+import sys
+
+import nbformat
+import pytest
+
+from tests.classroom.own_lab import rows, run_here
+from tests.classroom.ring_lab import write_ring_lab
+from tests.support.sandbox import needs_sandbox
+
+pytestmark = [pytest.mark.slow, needs_sandbox]
+
+LAB = "lab91_ring"
+OURS = f"3.{sys.version_info.minor}"
+NEXT = f"3.{sys.version_info.minor + 1}"
+
+# The version that each student's notebook names. Only Ben's answers are all right.
+VERSIONS = {
+    "ada": f"{NEXT}.0rc1",
+    "ben": f"{NEXT}.1",
+    "cy": f"{OURS}.99",
+    "di": "3.9.18",
+    "ed": None,
+    "flo": ["3.99"],
+}
+
+
+def submit(folder, student, version):
+    notebook = nbformat.read(folder / f"labs/source/{LAB}/{LAB}.ipynb", 4)
+    notebook.metadata.pop("language_info", None)
+    if version:
+        notebook.metadata["language_info"] = {"name": "python", "version": version}
+    if student != "ben":
+        del notebook.cells[6:9]
+    (folder / "in" / student).mkdir(parents=True)
+    nbformat.write(notebook, folder / "in" / student / f"{LAB}.ipynb")
+
+
+def test_reports_lost_points_on_a_newer_python_until_they_are_settled(tmp_path):
+    write_ring_lab(tmp_path / "labs", LAB)
+    for student, version in VERSIONS.items():
+        submit(tmp_path, student, version)
+    grades = tmp_path / "grades"
+
+    run_here(tmp_path, "grade", "in")
+
+    points = {row["student"]: row["points"] for row in rows(grades / "grades.csv")}
+    assert points == dict.fromkeys(VERSIONS, "50") | {"ben": "100"}
+    report = (grades / "report.txt").read_text("utf-8")
+    heading, decision = report.partition("For information:")[0].strip().splitlines()
+    assert heading == "Needs your decision:"
+    assert f"may have failed: ada ({NEXT});" in decision
+    assert "--fresh" in decision
+    for student in VERSIONS:
+        page = (grades / "feedback" / student / f"{LAB}.html").read_text("utf-8")
+        assert ("newer Python" in page) == (student == "ada")
+        assert (f"({NEXT}, not {OURS})" in page) == (student == "ada")
+
+    (tmp_path / "o.csv").write_text(f"student,lab,points\nada,{LAB},50\n")
+    run_here(tmp_path, "grade", "--overrides", "o.csv")
+
+    assert "newer Python" not in (grades / "report.txt").read_text("utf-8")
