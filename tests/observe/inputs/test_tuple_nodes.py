@@ -1,0 +1,91 @@
+"""A file that networkx wrote for a graph with tuples as nodes gives that graph."""
+
+from functools import partial, reduce
+
+import networkx as nx
+import numpy as np
+import pytest
+
+from p2pkit.core import P2PError
+from p2pkit.observe import read_topology
+
+GRAPHS = {
+    "grid": nx.grid_2d_graph(3, 4),
+    "torus": nx.grid_graph([3, 3, 3], periodic=True),
+    "hypercube": nx.hypercube_graph(4),
+    "nested": reduce(nx.cartesian_product, [nx.path_graph(2)] * 4),
+    "letters": nx.grid_2d_graph(["a", "b", "c"], [-1, 0.5]),
+    "numpy": nx.grid_2d_graph(np.arange(3), np.arange(3)),
+    "with a hub": nx.compose(nx.Graph([("hub", (0, 0))]), nx.grid_2d_graph(3, 3)),
+}
+WRITERS = {
+    "edges": nx.write_edgelist,
+    "bare edges": partial(nx.write_edgelist, data=False),
+    "weighted edges": nx.write_weighted_edgelist,
+    "adjacency": nx.write_adjlist,
+}
+each_graph = pytest.mark.parametrize("graph", GRAPHS.values(), ids=GRAPHS)
+
+
+@pytest.fixture
+def path(tmp_path):
+    return tmp_path / "graph.txt"
+
+
+def edges(graph):
+    return {frozenset(map(str, edge)) for edge in graph.edges}
+
+
+@each_graph
+@pytest.mark.parametrize("write", WRITERS.values(), ids=WRITERS)
+def test_a_tuple_is_one_name(path, graph, write):
+    weighted = graph.copy()
+    nx.set_edge_attributes(weighted, 0.5, "weight")
+
+    for delimiter in " \t,;|":
+        write(weighted, path, delimiter=delimiter)
+        assert edges(read_topology(path)) == edges(graph), delimiter
+
+
+@pytest.mark.parametrize("graph", [*GRAPHS.values(), nx.petersen_graph()])
+@pytest.mark.parametrize("data", [False, True])
+def test_printed_edges_give_the_graph(path, graph, data):
+    path.write_text("\n".join(map(str, graph.edges(data=data))))
+
+    assert edges(read_topology(path)) == edges(graph)
+
+
+@each_graph
+def test_a_multiline_adjacency_list_is_refused_as_with_other_names(path, graph):
+    nx.write_multiline_adjlist(graph, path)
+
+    with pytest.raises(P2PError, match="lacks one end"):
+        read_topology(path, header=False)
+
+
+def test_refuses_a_line_that_may_hold_one_edge_or_two(path):
+    path.write_text("(0, 1), (1, 2)\n(1, 2), (2, 3)\n")
+
+    with pytest.raises(P2PError, match="may be one edge or two"):
+        read_topology(path)
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "(0, 1)\n(1, 2)\n",
+        "(0, 1),\n(1, 2),\n",
+        "(0, 1) {'at': (3, 4)}\n(1, 2) {}\n",
+        "# (5, 6) (6, 7)\n(0, 1)\n(1, 2)\n",
+    ],
+)
+def test_a_lone_tuple_is_an_edge(path, text):
+    path.write_text(text)
+
+    assert edges(read_topology(path)) == edges(nx.path_graph(3))
+
+
+def test_a_name_in_quotes_is_the_same_node(path):
+    path.write_text('(0, 0),(0, 1)\n"(0, 1)","(0, 2)"\n')
+
+    assert edges(read_topology(path)) == edges(nx.grid_2d_graph(1, 3))
