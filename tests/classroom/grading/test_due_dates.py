@@ -157,6 +157,18 @@ def test_names_the_computers_zone_if_work_is_late_in_it(
         assert ("timezone = " in text) == is_named
 
 
+@pytest.mark.usefixtures("computer_in_utc")
+@pytest.mark.parametrize("when", ["05 12:00:00", "06 03:30:00"])
+def test_blames_no_zone_for_days_that_the_teacher_set(course: Term, when: str) -> None:
+    course.write("course.toml", f'{DUE}overrides = "o.csv"')
+    course.write("o.csv", f"student,lab,late_days\nada,{SLUG},2\n")
+
+    course.grade(export(course, 7, (50, "ada", when)))
+
+    assert course.points() == {"ada": 30}
+    assert "time zone" not in course.printed + course.read("report.txt")
+
+
 def test_explanations_give_the_zone_of_each_time(course: Term) -> None:
     settings = f'timezone = "America/Los_Angeles"\nlabs.{SLUG}.due = 2026-10-31'
     course.write("course.toml", settings)
