@@ -80,6 +80,16 @@ def is_kept(
     return sent == arrived or repr(returned) in kept
 
 
+def has_supplied(
+    request: LoggedMessage, answers: list[LoggedMessage], returned: object, codec: Codec
+) -> bool:
+    """Return whether one field of all `answers` is the result, and is not an echo."""
+    fields = [set(_fields_of(answer, codec).items()) for answer in answers]
+    kept = [value for _, value in set.intersection(*fields)]
+    asked = _fields_of(request, codec).values()
+    return repr(returned) in kept and repr(returned) not in asked
+
+
 def _fields_of(reply: LoggedMessage, codec: Codec) -> dict[str, str]:
     payload, _ = reply.sent.what
     try:

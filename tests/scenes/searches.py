@@ -256,6 +256,67 @@ class Collecting(Flood):
             super()._return(self.hit)
 
 
+class Copy(Request, frozen=True):
+    names: tuple[str, ...]
+
+
+class Copied(Reply, frozen=True):
+    names: tuple[str, ...] = ()
+
+
+class Copying(Flood):
+    """A holder stores a copy at a neighbor before it answers."""
+
+    codec = MsgpackCodec(Seek, Hit, Copy, Copied)
+
+    def receive(self, sender, message):
+        if isinstance(message, Copy):
+            return self._acknowledge(message)
+        return super().receive(sender, message)
+
+    def _acknowledge(self, copy):
+        return Copied()
+
+    def _answer(self, path, names):
+        self.spawn(self._copy_and_answer(path, names))
+
+    async def _copy_and_answer(self, path, names):
+        await self.ask(self.ctx.rng.choice(self.contacts), Copy(names))
+        super()._answer(path, names)
+
+
+class CopyingOnPath(Copying, ReversePath):
+    """The hit then returns along the query's path, which may pass that neighbor."""
+
+
+class CopyingWithEcho(Copying):
+    """The acknowledgement repeats the result."""
+
+    def _acknowledge(self, copy):
+        return Copied(copy.names)
+
+
+class Found(Message, frozen=True):
+    names: tuple[str, ...]
+
+
+class Gateway(ReversePath):
+    """The caller's neighbor passes a hit on in a message of another class."""
+
+    codec = MsgpackCodec(Seek, Hit, Found)
+
+    def receive(self, sender, message):
+        if isinstance(message, Found):
+            message = Hit((), message.names)
+        super().receive(sender, message)
+
+    def _return(self, hit):
+        if len(hit.back) == 1:
+            self.ctx.send(hit.back[0], Found(hit.names))
+        else:
+            super()._return(hit)
+
+
 def judge_route(seed, kind):
     """Return "right", "none" or "wrong", by the route that the query has recorded."""
     rng = random.Random(seed)

@@ -10,8 +10,12 @@ from tests.scenes.searches import (
     Answer,
     AtOnce,
     Collecting,
+    Copying,
+    CopyingOnPath,
+    CopyingWithEcho,
     Detour,
     Flood,
+    Gateway,
     InTurn,
     Miss,
     Nearby,
@@ -57,7 +61,9 @@ COUNTS = [
 
 
 @pytest.mark.parametrize("count", [2, *COUNTS])
-@pytest.mark.parametrize("kind", [Flood, ReversePath, SlowHolder, Walk, TwoWalkers])
+@pytest.mark.parametrize(
+    "kind", [Flood, ReversePath, SlowHolder, Walk, TwoWalkers, Gateway]
+)
 def test_a_search_that_only_holders_answer_has_its_route(kind, count):
     verdicts = Counter(judge_route(seed, kind) for seed in range(count))
 
@@ -70,6 +76,14 @@ def test_a_search_that_only_holders_answer_has_its_route(kind, count):
 @pytest.mark.parametrize("count", COUNTS)
 def test_no_route_follows_a_hit_that_returns_by_another_way(count):
     verdicts = Counter(judge_route(seed, Detour) for seed in range(count))
+
+    assert verdicts["wrong"] == 0
+
+
+@pytest.mark.parametrize("count", [4, *COUNTS])
+@pytest.mark.parametrize("kind", [Copying, CopyingOnPath, CopyingWithEcho])
+def test_no_route_runs_past_a_holder_that_asks_a_neighbor(kind, count):
+    verdicts = Counter(judge_route(seed, kind) for seed in range(count))
 
     assert verdicts["wrong"] == 0
 
