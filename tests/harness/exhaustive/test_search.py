@@ -2,6 +2,7 @@
 
 import os
 import random
+import sys
 from collections import Counter
 from functools import partial
 from itertools import count
@@ -365,6 +366,28 @@ def test_states_that_differ_only_in_a_loops_position_are_not_merged():
             raise ValueError
 
     assert violation(alone(Looping), calls=1).verdict.claim == "no node crashes"
+
+
+@pytest.mark.essential
+@pytest.mark.parametrize("wrap", [list, iter])
+def test_names_the_remedy_only_for_a_loop_that_python_hides(wrap, monkeypatch):
+    class Endless(Counting):
+        def write(self, value):
+            self.spawn(self._loop())
+            super().write(value)
+
+        async def _loop(self):
+            for _ in wrap(self.contacts):
+                await self.sleep(1)
+
+    # The search is cut off after a number of steps, however busy the machine is.
+    monkeypatch.setattr(limits, "monotonic", partial(next, count(0, 0.001)))
+
+    result = explore(Trial(Endless, {"write": lambda rng: 1}, []), within_s=1)
+
+    is_hidden = wrap is list and sys.version_info >= (3, 15)
+    assert result.outcome == "inconclusive"
+    assert ("`for x in iter(...)`" in str(result)) == is_hidden
 
 
 class Counting(Replica):
