@@ -56,18 +56,41 @@ def test_printed_edges_give_the_graph(path, graph, data):
 
 
 @each_graph
-def test_a_multiline_adjacency_list_is_refused_as_with_other_names(path, graph):
+@pytest.mark.parametrize("form", [None, "edges", "adjacency"])
+def test_refuses_a_multiline_adjacency_list(path, graph, form):
     nx.write_multiline_adjlist(graph, path)
 
-    with pytest.raises(P2PError, match="lacks one end"):
-        read_topology(path, header=False)
+    with pytest.raises(P2PError):
+        read_topology(path, format=form)
 
 
-def test_refuses_a_line_that_may_hold_one_edge_or_two(path):
-    path.write_text("(0, 1), (1, 2)\n(1, 2), (2, 3)\n")
+@pytest.mark.parametrize(
+    ("text", "cause"),
+    [
+        ("(0, 1), (1, 2)\n(1, 2), (2, 3)\n", "may be one edge or two"),
+        ("(0, 0, 0): (1, 0, 0)\n(1, 0, 0): (1, 1, 0)\n", "may be one edge or two"),
+        ("a (0, 1) {}\na (0, 2) {}\nb (0, 1) {}\n", "only a part of a name"),
+    ],
+)
+def test_refuses_tuples_that_are_not_names_for_certain(path, text, cause):
+    path.write_text(text)
 
-    with pytest.raises(P2PError, match="may be one edge or two"):
+    with pytest.raises(P2PError, match=cause):
         read_topology(path)
+
+
+def test_other_cells_keep_their_parentheses(path):
+    path.write_text("a (x, y)\tb (x, y)\n(0, 1)\t(0, 2)\n(0, 2)\tgw (a, b)\n")
+
+    graph = read_topology(path, columns=("a (x, y)", "b (x, y)"))
+
+    assert list(graph) == ["(0, 1)", "(0, 2)", "gw (a, b)"]
+
+
+def test_a_name_may_have_an_open_parenthesis(path):
+    path.write_text("from,to\nsad :(,ann\nglad :),ann\n")
+
+    assert list(read_topology(path)) == ["sad :(", "ann", "glad :)"]
 
 
 @pytest.mark.parametrize(
