@@ -80,14 +80,22 @@ def is_kept(
     return sent == arrived or repr(returned) in kept
 
 
-def has_supplied(
-    request: LoggedMessage, answers: list[LoggedMessage], returned: object, codec: Codec
+def may_overshoot(
+    way_out: list[LoggedMessage], way_back: list[LoggedMessage], codec: Codec
 ) -> bool:
-    """Return whether one field of all `answers` is the result, and is not an echo."""
-    fields = [set(_fields_of(answer, codec).items()) for answer in answers]
-    kept = [value for _, value in set.intersection(*fields)]
-    asked = _fields_of(request, codec).values()
-    return repr(returned) in kept and repr(returned) not in asked
+    """Return whether a holder may have asked a neighbor; latest messages come first."""
+    last = way_back[0]
+    answerers = [hit.source for hit in way_back if hit.sent.kind == last.sent.kind]
+    answerer = answerers[-1]
+    if way_out[0].target == answerer:
+        # A neighbor's response that is no `Reply` can count as a further step out.
+        return len({step.sent.kind for step in way_out if step.target == answerer}) > 1
+    # The answerer is a mere relay if it only repackaged news from the last node.
+    sent = _fields_of(way_back[-1], codec)
+    arrived = _fields_of(last, codec)
+    kept = {value for _, value in sent.items() & arrived.items()}
+    is_echo = kept.issubset(_fields_of(way_out[0], codec).values())
+    return is_echo or not arrived.keys() <= sent.keys()
 
 
 def _fields_of(reply: LoggedMessage, codec: Codec) -> dict[str, str]:

@@ -289,11 +289,32 @@ class CopyingOnPath(Copying, ReversePath):
     """The hit then returns along the query's path, which may pass that neighbor."""
 
 
-class CopyingWithEcho(Copying):
-    """The acknowledgement repeats the result."""
+class Note(Message, frozen=True):
+    pass
 
-    def _acknowledge(self, copy):
-        return Copied(copy.names)
+
+class Noted(Message, frozen=True):
+    pass
+
+
+class Notifying(Flood):
+    """A holder waits for a neighbor too, but both send plain messages."""
+
+    codec = MsgpackCodec(Seek, Hit, Note, Noted)
+
+    def receive(self, sender, message):
+        if isinstance(message, Note):
+            self.ctx.send(sender, Noted())
+        elif isinstance(message, Noted):
+            super()._answer(*self._query)
+        else:
+            super().receive(sender, message)
+
+    def _answer(self, path, names):
+        if not self.has_seen:
+            self.has_seen = True
+            self._query = path, names
+            self.ctx.send(self.ctx.rng.choice(self.contacts), Note())
 
 
 class Found(Message, frozen=True):
@@ -315,6 +336,18 @@ class Gateway(ReversePath):
             self.ctx.send(hit.back[0], Found(hit.names))
         else:
             super()._return(hit)
+
+    async def search(self):
+        return list(await super().search())  # which no message holds as it is
+
+
+class CopyingWithEcho(Copying, Gateway):
+    """The acknowledgement repeats the result, in the same field as the hit."""
+
+    codec = MsgpackCodec(Seek, Hit, Found, Copy, Copied)
+
+    def _acknowledge(self, copy):
+        return Copied(copy.names)
 
 
 def judge_route(seed, kind):

@@ -20,6 +20,7 @@ from tests.scenes.searches import (
     Miss,
     Nearby,
     NearbyInTurn,
+    Notifying,
     Query,
     ReversePath,
     SlowHolder,
@@ -81,7 +82,7 @@ def test_no_route_follows_a_hit_that_returns_by_another_way(count):
 
 
 @pytest.mark.parametrize("count", [4, *COUNTS])
-@pytest.mark.parametrize("kind", [Copying, CopyingOnPath, CopyingWithEcho])
+@pytest.mark.parametrize("kind", [Copying, CopyingOnPath, CopyingWithEcho, Notifying])
 def test_no_route_runs_past_a_holder_that_asks_a_neighbor(kind, count):
     verdicts = Counter(judge_route(seed, kind) for seed in range(count))
 
