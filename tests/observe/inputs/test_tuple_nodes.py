@@ -69,6 +69,8 @@ def test_refuses_a_multiline_adjacency_list(path, graph, form):
     [
         ("(0, 1), (1, 2)\n(1, 2), (2, 3)\n", "may be one edge or two"),
         ("(0, 0, 0): (1, 0, 0)\n(1, 0, 0): (1, 1, 0)\n", "may be one edge or two"),
+        ("(0, 0)->(1, 0)\n(1, 0)->(1, 1)\n", "may be one edge or two"),
+        ("('a', (0, 1))\n('a', (0, 2))\n", "only a part of a name"),
         ("a (0, 1) {}\na (0, 2) {}\nb (0, 1) {}\n", "only a part of a name"),
     ],
 )
@@ -76,7 +78,7 @@ def test_refuses_tuples_that_are_not_names_for_certain(path, text, cause):
     path.write_text(text)
 
     with pytest.raises(P2PError, match=cause):
-        read_topology(path)
+        read_topology(path, format="edges")
 
 
 def test_other_cells_keep_their_parentheses(path):
@@ -88,9 +90,9 @@ def test_other_cells_keep_their_parentheses(path):
 
 
 def test_a_name_may_have_an_open_parenthesis(path):
-    path.write_text("from,to\nsad :(,ann\nglad :),ann\n")
+    path.write_text("# links (May, 2020)\nfrom,to\nAS1 (Lev,AS2 (Co)\nAS2 (Co),AS3\n")
 
-    assert list(read_topology(path)) == ["sad :(", "ann", "glad :)"]
+    assert list(read_topology(path)) == ["AS1 (Lev", "AS2 (Co)", "AS3"]
 
 
 @pytest.mark.parametrize(
