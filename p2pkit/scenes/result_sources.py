@@ -90,12 +90,12 @@ def may_overshoot(
     if way_out[0].target == answerer:
         # A neighbor's response that is no `Reply` can count as a further step out.
         return len({step.sent.kind for step in way_out if step.target == answerer}) > 1
-    # The answerer is a mere relay if it only repackaged news from the last node.
-    sent = _fields_of(way_back[-1], codec)
-    arrived = _fields_of(last, codec)
-    kept = {value for _, value in sent.items() & arrived.items()}
-    is_echo = kept.issubset(_fields_of(way_out[0], codec).values())
-    return is_echo or not arrived.keys() <= sent.keys()
+    if len({step.sent.kind for step in way_out[:2]}) > 1:
+        return True  # the last node got a new request, not a query that was passed on
+    # Relays may change a hit's class, but they keep some news from the last node.
+    asked = _fields_of(way_out[0], codec).values()
+    news = set(_fields_of(way_back[-1], codec).values()).difference(asked)
+    return news.isdisjoint(_fields_of(last, codec).values())
 
 
 def _fields_of(reply: LoggedMessage, codec: Codec) -> dict[str, str]:

@@ -261,7 +261,7 @@ class Copy(Request, frozen=True):
 
 
 class Copied(Reply, frozen=True):
-    names: tuple[str, ...] = ()
+    pass
 
 
 class Copying(Flood):
@@ -318,7 +318,8 @@ class Notifying(Flood):
 
 
 class Found(Message, frozen=True):
-    names: tuple[str, ...]
+    route: tuple[str, ...]
+    via: str
 
 
 class Gateway(ReversePath):
@@ -328,12 +329,12 @@ class Gateway(ReversePath):
 
     def receive(self, sender, message):
         if isinstance(message, Found):
-            message = Hit((), message.names)
+            message = Hit((), message.route)
         super().receive(sender, message)
 
     def _return(self, hit):
         if len(hit.back) == 1:
-            self.ctx.send(hit.back[0], Found(hit.names))
+            self.ctx.send(hit.back[0], Found(hit.names, self.name))
         else:
             super()._return(hit)
 
@@ -341,13 +342,45 @@ class Gateway(ReversePath):
         return list(await super().search())  # which no message holds as it is
 
 
-class CopyingWithEcho(Copying, Gateway):
-    """The acknowledgement repeats the result, in the same field as the hit."""
+class Replica(Reply, frozen=True):
+    names: tuple[str, ...]
 
-    codec = MsgpackCodec(Seek, Hit, Found, Copy, Copied)
+
+class ReadingReplica(Copying):
+    """The neighbor's reply has the result, which its request has not."""
+
+    codec = MsgpackCodec(Seek, Hit, Copy, Replica)
 
     def _acknowledge(self, copy):
-        return Copied(copy.names)
+        return Replica(tuple(copy.names[0].split()))
+
+    async def _copy_and_answer(self, path, names):
+        await self.ask(self.ctx.rng.choice(self.contacts), Copy((" ".join(names),)))
+        Flood._answer(self, path, names)
+
+
+class Receipt(Message, frozen=True):
+    names: tuple[str, ...]
+
+
+class Handing(Flood):
+    """A holder passes the query on, and answers once a neighbor has echoed it."""
+
+    codec = MsgpackCodec(Seek, Hit, Receipt)
+
+    def receive(self, sender, message):
+        if isinstance(message, Receipt):
+            super()._answer(*self._query)
+        elif isinstance(message, Seek) and not message.path:
+            self.ctx.send(sender, Receipt(message.names))
+        else:
+            super().receive(sender, message)
+
+    def _answer(self, path, names):
+        if not self.has_seen:
+            self.has_seen = True
+            self._query = path, names
+            self.ctx.send(self.ctx.rng.choice(self.contacts), Seek((), names))
 
 
 def judge_route(seed, kind):

@@ -12,16 +12,17 @@ from tests.scenes.searches import (
     Collecting,
     Copying,
     CopyingOnPath,
-    CopyingWithEcho,
     Detour,
     Flood,
     Gateway,
+    Handing,
     InTurn,
     Miss,
     Nearby,
     NearbyInTurn,
     Notifying,
     Query,
+    ReadingReplica,
     ReversePath,
     SlowHolder,
     TwoWalkers,
@@ -82,7 +83,9 @@ def test_no_route_follows_a_hit_that_returns_by_another_way(count):
 
 
 @pytest.mark.parametrize("count", [4, *COUNTS])
-@pytest.mark.parametrize("kind", [Copying, CopyingOnPath, CopyingWithEcho, Notifying])
+@pytest.mark.parametrize(
+    "kind", [Copying, CopyingOnPath, Notifying, ReadingReplica, Handing]
+)
 def test_no_route_runs_past_a_holder_that_asks_a_neighbor(kind, count):
     verdicts = Counter(judge_route(seed, kind) for seed in range(count))
 
