@@ -114,3 +114,58 @@ def test_a_name_in_quotes_is_the_same_node(path):
     path.write_text('(0, 0),(0, 1)\n"(0, 1)","(0, 2)"\n')
 
     assert edges(read_topology(path)) == edges(nx.grid_2d_graph(1, 3))
+
+
+@pytest.mark.parametrize(
+    "names",
+    [
+        ["(DE) Ulm", "Linz", "Metz (FR)"],
+        ["(O'Neil) gw", "(a) (b) c", "z (1)"],
+        ["(DE) Ulm", "(AT) Linz (3)", "Metz (FR)"],
+    ],
+)
+@pytest.mark.parametrize(
+    "template",
+    [
+        "source,target\n{0},{2}\n{2},{1}\n{1},{0}\n",
+        "source\ttarget\n{0}\t{2}\n{1}\t{2}\n{0}\t{1}\n",
+        '("{0}", "{2}")\n("{1}", "{2}")\n("{0}", "{1}")\n',
+        "{0}: {1}, {2}\n{1}: {0}, {2}\n",
+        'node,neighbors\n{0},"{1};{2}"\n{1},"[{0}, {2}]"\n',
+    ],
+)
+def test_a_name_keeps_a_parenthesis_at_the_end_of_a_line(path, template, names):
+    path.write_text(template.format(*names))
+
+    assert edges(read_topology(path)) == edges(nx.complete_graph(names))
+
+
+@pytest.mark.parametrize(
+    ("text", "options", "expected"),
+    [
+        (
+            "at | to (x) | source | target\n(1, 2) | (3, 4) | gw (a, b) | hub\n",
+            {"columns": ("source", "target")},
+            [("gw (a, b)", "hub")],
+        ),
+        (
+            'source target shape\n(0,0) (0,1) "curve (1 2, 3 4)"\n',
+            {},
+            [("(0,0)", "(0,1)")],
+        ),
+        (
+            '"from","to"\n"gw (a","hub"\n"hub","sw (a, b)"\n',
+            {},
+            [("gw (a", "hub"), ("hub", "sw (a, b)")],
+        ),
+        (
+            "(0, 0)\t=>\t(0, 1)\n(0, 1)\t=>\t(1, 1)\n",
+            {"columns": (0, 2)},
+            [("(0, 0)", "(0, 1)"), ("(0, 1)", "(1, 1)")],
+        ),
+    ],
+)
+def test_a_table_whose_cells_are_clear_is_read_as_it_is(path, text, options, expected):
+    path.write_text(text)
+
+    assert list(read_topology(path, **options).edges) == expected
