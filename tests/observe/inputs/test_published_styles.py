@@ -235,3 +235,21 @@ def test_a_matrix_row_may_end_with_a_blank_entry(saved):
     text = ",a,b,c\na,0,7,\nb,7,0,8\nc,0,8,0"
 
     assert edges(read_topology(saved(text))) == [("a", "b"), ("b", "c")]
+
+
+@pytest.mark.parametrize("options", [{}, {"format": "edges"}, {"columns": (0, 1)}])
+def test_the_sides_of_a_bipartite_konect_file_are_not_merged(saved, options):
+    text = "% bip unweighted\n% 3 2 2\n1 {0}1\n1 {0}2\n2 {0}1\n"
+
+    with pytest.raises(P2PError, match="put a letter before each name in the second"):
+        read_topology(saved(text.format("")), **options)
+
+    graph = read_topology(saved(text.format("r")), **options)
+    assert edges(graph) == [("1", "r1"), ("1", "r2"), ("2", "r1")]
+
+
+@pytest.mark.parametrize("comment", ["% sym unweighted", "% bipartite, ids are global"])
+def test_other_comments_let_the_columns_share_names(saved, comment):
+    graph = read_topology(saved(f"{comment}\n1 2\n2 3\n"))
+
+    assert edges(graph) == [("1", "2"), ("2", "3")]

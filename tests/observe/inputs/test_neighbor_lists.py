@@ -1,0 +1,97 @@
+"""Numbers in an adjacency list are read as the nodes that they are, or reported."""
+
+import networkx as nx
+import pandas as pd
+import pytest
+
+from p2pkit.observe import read_topology
+
+
+@pytest.fixture
+def read(tmp_path):
+    def read(text, **options):
+        path = tmp_path / "graph.txt"
+        path.write_text(text, "utf-8")
+        return read_topology(path, **options)
+
+    return read
+
+
+def edges(graph):
+    return {frozenset(map(str, edge)) for edge in graph.edges}
+
+
+@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("lists_leaves", [False, True])
+def test_a_table_that_pandas_padded_gives_the_graph(read, caplog, seed, lists_leaves):
+    graph = nx.barabasi_albert_graph(12, 1, seed)
+    nodes = [node for node in graph if lists_leaves or graph.degree[node] > 1]
+    frame = pd.DataFrame([pd.Series([node, *graph[node]]) for node in nodes])
+    frame = frame.astype({0: int, 1: int})
+    bare = {"header": False, "index": False}
+
+    assert edges(read_topology(frame, format="adjacency")) == edges(graph)
+    for text in (
+        frame.to_csv(**bare),
+        frame.to_csv(sep=";", decimal=",", **bare),
+        frame.to_csv(sep="\t", float_format="%.2f", **bare),
+        frame.to_string(**bare),
+    ):
+        assert edges(read(text, format="adjacency")) == edges(graph), text
+    assert not caplog.records
+
+
+@pytest.mark.parametrize(
+    ("text", "names"),
+    [
+        ("1.0 2.0 3.0\n2.0 3.0", ["1.0", "2.0", "3.0"]),
+        ("1: 1.0 1.1\n2: 1", ["1", "2", "1.0", "1.1"]),
+        ("lib: 1.0 2.0", ["lib", "1.0", "2.0"]),
+    ],
+)
+def test_other_names_keep_their_decimals(read, text, names):
+    assert list(read(text, format="adjacency")) == names
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "A: B(3), C(5)",
+        "A: B (3.5 ms), C (5 ms)\nB: C (1 ms)",
+        "A: B[3] C[5]",
+        "A: (B, 3), (C, 5)\nB: (A, 3)",
+        "A: [('B', 3), ('C', 5)]",
+        "A: {B: 3, C: 5}\nB: {A: 3}",
+        "A: B=3, C=5",
+        "A: B:3, C:5\nB: A:3",
+        "A: B 3 C 5",
+        "r-1: r-2(3), r-3(5)",
+        "1: 2(3), 3(5)",
+        "1: (2, 3), (3, 5)",
+        "1: 2 0.5 3 1.5",
+    ],
+)
+def test_warns_once_of_weights_that_become_nodes(read, caplog, text):
+    read(text)
+
+    (warning,) = caplog.messages
+    assert "cannot hold weights" in warning
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "1: 2, 3\n2: 4",
+        "hub: 1, 2, 3",
+        "hub: 1, gw\n1: 2",
+        "r-1: r-2, r-3\nr-2: r-4",
+        "core: rack1, rack2\nrack1: rack1-1, rack1-2",
+        "10.0.0.1: 10.0.0.2, 10.0.0.3",
+        "tracker: 10.0.0.2:6881, 10.0.0.3:6881",
+        "Lv (2002): Pastry (2001), Chord (2001)",
+    ],
+)
+def test_a_plain_list_gets_no_warning(read, caplog, text):
+    read(text)
+
+    assert not caplog.records
