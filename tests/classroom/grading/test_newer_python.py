@@ -51,7 +51,8 @@ def test_reports_lost_points_on_a_newer_python_until_they_are_settled(tmp_path):
     heading, decision = report.partition("For information:")[0].strip().splitlines()
     assert heading == "Needs your decision:"
     assert f"may have failed: ada ({NEXT});" in decision
-    assert "--fresh" in decision
+    assert f"than the grader's {OURS}," in decision
+    assert "--fresh, as docs/grading.md shows" in decision
     for student in VERSIONS:
         page = (grades / "feedback" / student / f"{LAB}.html").read_text("utf-8")
         assert ("newer Python" in page) == (student == "ada")
@@ -61,3 +62,18 @@ def test_reports_lost_points_on_a_newer_python_until_they_are_settled(tmp_path):
     run_here(tmp_path, "grade", "--overrides", "o.csv")
 
     assert "newer Python" not in (grades / "report.txt").read_text("utf-8")
+
+
+def test_a_handout_does_not_keep_the_version_of_the_teachers_python(tmp_path):
+    write_ring_lab(tmp_path / "labs", LAB)
+    path = tmp_path / f"labs/source/{LAB}/{LAB}.ipynb"
+    source = nbformat.read(path, 4)
+    source.metadata["language_info"] = {"name": "python", "version": f"{NEXT}.2"}
+    nbformat.write(source, path)
+
+    run_here(tmp_path, "labs", "release", LAB, "--into", "in/zoe")
+    run_here(tmp_path, "grade", "in")
+
+    handout = nbformat.read(tmp_path / f"in/zoe/{LAB}.ipynb", 4)
+    assert handout.metadata.language_info == {"name": "python"}
+    assert "newer Python" not in (tmp_path / "grades/report.txt").read_text("utf-8")
