@@ -42,11 +42,21 @@ def test_a_table_that_pandas_padded_gives_the_graph(read, caplog, seed, lists_le
 
 
 @pytest.mark.parametrize(
+    "text",
+    ["1,0,2.0\n2,1,", "0 1 NaN\n1 0 2.0", "0,,1.0\n1,0.0,2.0\n2,1.0,", "1: 0.0 2.0"],
+)
+def test_padding_is_not_taken_for_weights(read, caplog, text):
+    assert edges(read(text, format="adjacency")) == edges(nx.path_graph(3))
+    assert not caplog.records
+
+
+@pytest.mark.parametrize(
     ("text", "names"),
     [
         ("1.0 2.0 3.0\n2.0 3.0", ["1.0", "2.0", "3.0"]),
         ("1: 1.0 1.1\n2: 1", ["1", "2", "1.0", "1.1"]),
         ("lib: 1.0 2.0", ["lib", "1.0", "2.0"]),
+        ("0 1 2.0 2 7.0\n1 0 2.0", ["0", "1", "2.0", "2", "7.0"]),
     ],
 )
 def test_other_names_keep_their_decimals(read, text, names):
@@ -69,6 +79,7 @@ def test_other_names_keep_their_decimals(read, text, names):
         "1: 2(3), 3(5)",
         "1: (2, 3), (3, 5)",
         "1: 2 0.5 3 1.5",
+        "1: 2 3.0, 3 4.0\n2: 3 1.0\n3: 4 2.0",
     ],
 )
 def test_warns_once_of_weights_that_become_nodes(read, caplog, text):

@@ -132,6 +132,7 @@ def test_names_and_order_are_those_of_networkx(read, seed, directed):
         f"{VERTICES}*Edges\n1 2\n*Partition\n*Vertices 3\n1\n1\n2\n*Arcs\n2 3",
         f"{PATH}*Cluster some\n1\n3\n",
         f"```\n{PATH}```",
+        f"{PATH}END\n",
         f'Our "lab\n{PATH}',
         "% a line of a long history\n" * 200 + PATH,
         "*Vertices 3\n0 'ann'\n1 bob\n2 cid\n*Edges\n0 1\n1 2",
