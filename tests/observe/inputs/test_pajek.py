@@ -123,6 +123,19 @@ def test_names_and_order_are_those_of_networkx(read, seed, directed):
 
 
 @pytest.mark.parametrize(
+    ("heading", "neighbors"), [("*Edges", ["cid", "bob"]), ("*Arcs", ["bob", "cid"])]
+)
+def test_the_order_of_edges_depends_on_the_section(read, heading, neighbors):
+    assert list(read(f"{VERTICES}{heading}\n3 1\n1 2")["ann"]) == neighbors
+
+
+def test_an_edge_may_start_with_a_label_like_a_comment(read):
+    graph = read("*Vertices 2\n1 #a\n2 #b\n*Edges\n#a #b")
+
+    assert list(graph.edges) == [("#a", "#b")]
+
+
+@pytest.mark.parametrize(
     "text",
     [
         f"{VERTICES}*Arcs\n1 2\n*Edgeslist\n3 2",
@@ -133,6 +146,7 @@ def test_names_and_order_are_those_of_networkx(read, seed, directed):
         f"{PATH}*Cluster some\n1\n3\n",
         f"```\n{PATH}```",
         f"{PATH}END\n",
+        f"{VERTICES}#the links\n/* of the lab */\n*Edges\n// two\n1 2\n2 3",
         f'Our "lab\n{PATH}',
         "% a line of a long history\n" * 200 + PATH,
         "*Vertices 3\n0 'ann'\n1 bob\n2 cid\n*Edges\n0 1\n1 2",

@@ -163,6 +163,8 @@ def test_a_name_keeps_a_parenthesis_at_the_end_of_a_line(path, template, names):
             {"columns": (0, 2)},
             [("(0, 0)", "(0, 1)"), ("(0, 1)", "(1, 1)")],
         ),
+        (" (0,0),(1,0)\n", {}, [("(0,0)", "(1,0)")]),
+        ('("a) x", "b")\n("b", "c")\n', {}, [("a) x", "b"), ("b", "c")]),
     ],
 )
 def test_a_table_whose_cells_are_clear_is_read_as_it_is(path, text, options, expected):
