@@ -114,6 +114,27 @@ def test_simultaneous_deliveries_are_ordered_by_hop_count():
     assert lines(hops_of(b"7", records, LABELS)) == [("n0", "n1", 1), ("n1", "n2", 2)]
 
 
+@pytest.mark.parametrize(
+    ("counts", "depths"),
+    [
+        ([0, 1, 7], [1, 7]),  # a walker has gone back and forth
+        ([0, 5, 3], [5, 3]),  # a slower walker has come by a shorter way
+        ([0, 0, 0], [1, 2]),
+        ([0, 0, 1], [1, 2]),
+        ([7, 6, 5], [1, 2]),  # the hops that are left
+        ([(), ("n0",), ("n0", "n1")], [1, 2]),
+    ],
+)
+def test_depth_is_the_hop_count_of_events_that_count_links(counts, depths):
+    senders = None, 0, 1 << 8
+    trace = [
+        Record(float(i), f"n{i}", Delivered("", sender, b"id", hops))
+        for i, (sender, hops) in enumerate(zip(senders, counts, strict=True))
+    ]
+
+    assert [hop.depth for hop in hops_of(b"id", trace, LABELS)] == depths
+
+
 def test_unknown_rumor_raises():
     with pytest.raises(LocalProtocolError, match="no node sent 78"):
         hops_of(b"x", RUMOR)
