@@ -40,7 +40,7 @@ from p2pkit.systems.bittorrent.protocol import (
     untrusted,
 )
 from p2pkit.systems.bittorrent.protocol.pieces import piece_indices
-from p2pkit.systems.bittorrent.service import torrents
+from p2pkit.systems.bittorrent.service import _destination, torrents
 from p2pkit.systems.bittorrent.service.trackers import join_dht, run_announcers
 from p2pkit.systems.bittorrent.service.video import VideoServer
 from p2pkit.systems.bittorrent.service.web_seeds import WebSeed
@@ -239,8 +239,13 @@ class Downloader:
             else:
                 metainfo = await self._fetch_metadata(wanted, node)
             store = self._servers.enter_context(torrents.open_store(metainfo, folder))
-            fetched = await self._fetch_pieces(metainfo, store, node)
-            path = torrents.finalize(metainfo, store)
+            with _destination.locked(store):
+                _destination.require_no_conflict(store)
+                for leftover in _destination.leftovers(store):
+                    name = metainfo.name / leftover
+                    warn(f"{name} is left from another download, and is kept")
+                fetched = await self._fetch_pieces(metainfo, store, node)
+                path = torrents.finalize(metainfo, store)
             stopped = Operation[None]("play")
             on_signals(lambda: stopped.finish(None))
             sizes = {"bytes": metainfo.length, "fetched": fetched}
@@ -282,11 +287,7 @@ class Downloader:
         if is_whole and not self.http:
             return 0
         if not is_whole and not store.is_part:
-            reason = (
-                f"{store.root} already exists with different content: move it, or "
-                "choose another folder"
-            )
-            raise LocalProtocolError(reason)
+            _destination.refuse(store)
         length = sum(map(metainfo.piece_size, range(metainfo.count)))
         with _progress_bar("getting", metainfo.name, length) as bar:
             bar.update(present)

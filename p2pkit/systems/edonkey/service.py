@@ -2,13 +2,13 @@
 
 import os
 import shutil
-import sys
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
 from p2pkit.core import LocalProtocolError, P2PError
 from p2pkit.core.errors import os_errors_as
+from p2pkit.systems._locks import lock_download
 from p2pkit.systems.edonkey.protocol.config import PART_BYTES
 from p2pkit.systems.edonkey.protocol.files import Ed2kLink, File
 
@@ -91,7 +91,7 @@ def open_part_file(link: Ed2kLink, folder: Path) -> Iterator[File]:
         reason = f"{part} is not a regular file: remove it"
         raise LocalProtocolError(reason)
     with part.open("ab") as held:
-        _lock(held.fileno(), part)
+        lock_download(held.fileno(), part)
         try:
             _require_disk_space(link, part)
             file = File(link, PathStore(part, is_final=False), PART_BYTES)
@@ -125,16 +125,3 @@ def _require_unused(target: Path) -> None:
             f"{target} exists with other content: move it, or choose another folder"
         )
         raise LocalProtocolError(reason)
-
-
-def _lock(descriptor: int, part: Path) -> None:
-    if sys.platform != "win32":
-        import fcntl
-
-        try:
-            fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError as error:
-            reason = (
-                f"another process is downloading to {part}: wait for it, or stop it"
-            )
-            raise LocalProtocolError(reason) from error

@@ -212,7 +212,7 @@ def open_store(metainfo: Metainfo, folder: Path) -> FileStore:
     Check its pieces with `verify_pieces`, and call `finalize` once it is complete.
     """
     whole = folder / metainfo.name
-    if whole.exists():
+    if os.path.lexists(whole):
         return FileStore(metainfo.files, whole)
     name = metainfo.name + PART_SUFFIX
     if len(name.encode()) > MAX_NAME_BYTES:
@@ -222,16 +222,24 @@ def open_store(metainfo: Metainfo, folder: Path) -> FileStore:
 
 
 def finalize(metainfo: Metainfo, store: FileStore) -> Path:
-    """Rename complete content to its final name, and return the path."""
+    """Give complete content its empty files, links and final name; return the path."""
     if store.is_part:
         store.finish()
         whole = store.root.with_name(metainfo.name)
-        if whole.exists():
+        if os.path.lexists(whole):
             reason = f"{whole} has come to be meanwhile: the content is in {store.root}"
             raise LocalProtocolError(reason)
         store.close()
         store.root = store.root.rename(whole)
         store.is_part = False
+    else:  # no piece covers empty files and links, so they may be missing
+        missing = [
+            file
+            for file in store.files
+            if not os.path.lexists(store.root.joinpath(*file.path))
+        ]
+        with FileStore(missing, store.root, is_part=True) as rest:
+            rest.finish()
     return store.root
 
 

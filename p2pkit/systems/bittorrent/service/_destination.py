@@ -1,0 +1,71 @@
+"""Checks of a download's place on disk, for faults that no piece's hash shows."""
+
+import os
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import NoReturn
+
+from p2pkit.core import LocalProtocolError
+from p2pkit.systems._locks import lock_download
+from p2pkit.systems.bittorrent.protocol import File
+from p2pkit.systems.bittorrent.service.torrents import FileStore
+
+
+@contextmanager
+def locked(store: FileStore) -> Iterator[None]:
+    """Keep other processes from a partial download, where the system has locks."""
+    if not store.is_part or sys.platform == "win32":  # it cannot delete an open file
+        yield
+        return
+    lock = store.root.with_suffix(".p2pkit-lock")  # the download may not exist yet
+    with lock.open("ab") as held:
+        lock_download(held.fileno(), store.root)
+        try:
+            yield
+        finally:
+            lock.unlink(missing_ok=True)
+
+
+def refuse(store: FileStore) -> NoReturn:
+    """Raise `LocalProtocolError`, because other content is in a download's place."""
+    reason = (
+        f"{store.root} already exists with different content: move it, or "
+        "choose another folder"
+    )
+    raise LocalProtocolError(reason)
+
+
+def require_no_conflict(store: FileStore) -> None:
+    """Refuse a file that is too long, a wrong link, or an entry of the wrong kind."""
+    files = [file for file in store.files if not file.is_padding]
+    folders = {file.path[:depth] for file in files for depth in range(len(file.path))}
+    entries: dict[tuple[str, ...], File | None] = dict.fromkeys(folders)
+    entries |= {file.path: file for file in files}
+    for parts, file in entries.items():
+        path = store.root.joinpath(*parts)
+        if os.path.lexists(path) and not _fits(path, file, store):
+            refuse(store)
+
+
+def _fits(path: Path, file: File | None, store: FileStore) -> bool:
+    """Return whether an existing path can be this file; None stands for a folder."""
+    if file is not None and file.link is not None:
+        target = os.path.realpath(store.root.joinpath(*file.link))
+        is_replaced = store.is_part and (path.is_symlink() or path.is_file())
+        return is_replaced or os.path.realpath(path) == target
+    if store.is_part and path.is_symlink():  # a write would change another file
+        return False
+    if file is None:
+        return path.is_dir()
+    return path.is_file() and path.stat().st_size <= file.length
+
+
+def leftovers(store: FileStore) -> Iterator[Path]:
+    """Yield the files in a partial download that its torrent does not list."""
+    listed = {file.path for file in store.files}
+    for path in sorted(store.root.rglob("*")) if store.is_part else ():
+        inside = path.relative_to(store.root)
+        if inside.parts not in listed and (path.is_symlink() or not path.is_dir()):
+            yield inside

@@ -1,0 +1,200 @@
+"""`get` says "complete" only over the torrent's content, and changes no other file."""
+
+import json
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from p2pkit.core import LocalProtocolError
+from p2pkit.systems.bittorrent.protocol import File
+from p2pkit.systems.bittorrent.service._destination import locked
+from p2pkit.systems.bittorrent.service.torrents import FileStore
+from tests.support.command_line import COMMAND
+
+pytestmark = [pytest.mark.sockets, pytest.mark.slow]
+
+PART = "notes.p2pkit-part"
+
+# A tree maps paths to content, to a `Path` for a link, or to None for a folder.
+FILE = {"notes": b"text"}
+FOLDER = {
+    "notes": None,
+    "notes/a": b"text",
+    "notes/latest": Path("a"),
+    "notes/sub": None,
+    "notes/sub/empty": b"",
+}
+
+
+def write(folder, tree):
+    for name, entry in tree.items():
+        path = folder / name
+        path.parent.mkdir(parents=True, exist_ok=True)
+        if entry is None:
+            path.mkdir()
+        elif isinstance(entry, Path):
+            path.symlink_to(entry)
+        else:
+            path.write_bytes(entry)
+
+
+def read(folder):
+    tree = {}
+    for path in folder.rglob("*"):
+        name = path.relative_to(folder).as_posix()
+        if path.is_symlink():
+            tree[name] = path.readlink()
+        else:
+            tree[name] = None if path.is_dir() else path.read_bytes()
+    return tree
+
+
+def as_partial(tree):
+    return {name.replace("notes", PART): entry for name, entry in tree.items()}
+
+
+@pytest.fixture
+def into(tmp_path):
+    return tmp_path / "into"
+
+
+@pytest.fixture
+def share(start_node, tmp_path_factory):
+    def share(tree, *options):
+        folder = tmp_path_factory.mktemp("shared")
+        write(folder, tree)
+        path = str(folder / "notes")
+        node = start_node("--share", path, *options, protocol="bittorrent")
+        return node.wait_for("sharing")["magnet"]
+
+    return share
+
+
+CONFLICTS = {
+    "longer file": (FILE, {"notes": b"text, and more"}),
+    "folder for the file": (FILE, {"notes": None}),
+    "broken link": (FILE, {"notes": Path("missing")}),
+    "longer partial": (FILE, {PART: b"an older version"}),
+    "linked partial": (FILE, {"own": b"my", PART: Path("own")}),
+    "partial that is a broken link": (FILE, {PART: Path("missing")}),
+    "longer file inside": (FOLDER, FOLDER | {"notes/a": b"text, and more"}),
+    "empty file with content": (FOLDER, FOLDER | {"notes/sub/empty": b"x"}),
+    "folder for an empty file": (FOLDER, FOLDER | {"notes/sub/empty": None}),
+    "file for a folder": (FOLDER, {"notes/a": b"text", "notes/sub": b""}),
+    "wrong link": (FOLDER, FOLDER | {"notes/latest": Path("sub")}),
+    "file for a link": (FOLDER, FOLDER | {"notes/latest": b"mine"}),
+    "longer file in a partial": (FOLDER, {f"{PART}/a": b"an older version"}),
+    "linked partial folder": (FOLDER, {"own/a": b"my", PART: Path("own")}),
+    "link in a partial": (FOLDER, {"own": None, f"{PART}/sub": Path("../own")}),
+}
+
+
+@pytest.mark.parametrize(("shared", "present"), CONFLICTS.values(), ids=CONFLICTS)
+def test_refuses_other_content_and_leaves_it(p2pkit, share, into, shared, present):
+    write(into, present)
+    before = read(into)
+
+    done = p2pkit("get", share(shared), "--into", str(into))
+
+    assert (done.returncode, done.stdout) == (1, "")
+    assert "already exists with different content: move it" in done.stderr
+    assert read(into) == before
+
+
+def test_play_serves_no_file_that_is_too_long(p2pkit, share, into):
+    write(into, {"notes": b"text, and more"})
+
+    done = p2pkit("play", share(FILE), "--into", str(into))
+
+    assert (done.returncode, done.stdout) == (1, "")
+    assert "already exists with different content" in done.stderr
+
+
+STARTS = {
+    "whole copy": (FOLDER, False),
+    "copy without the empty file and the link": ({"notes/a": b"text"}, False),
+    "shorter partial": ({f"{PART}/a": b"te"}, True),
+    "partial with other bytes": ({f"{PART}/a": b"next"}, True),
+    "whole partial": (as_partial(FOLDER), False),
+    "partial with an older link": ({f"{PART}/latest": Path("old")}, True),
+    "lock of a killed process": ({"notes.p2pkit-lock": b""}, True),
+}
+
+
+@pytest.mark.parametrize("version", ["v1", "hybrid"])
+@pytest.mark.parametrize(("present", "fetches"), STARTS.values(), ids=STARTS)
+def test_completes_what_is_there(p2pkit, share, into, present, fetches, version):
+    write(into, present)
+    magnet = share(FOLDER, "--set", f"version={version}")
+
+    done = p2pkit("get", magnet, "--into", str(into))
+
+    assert done.returncode == 0, done.stderr
+    assert bool(json.loads(done.stdout)["fetched"]) == fetches
+    assert read(into) == FOLDER
+    assert "another download" not in done.stderr
+
+
+def test_accepts_a_link_to_a_right_copy(p2pkit, share, into):
+    present = {"own": b"text", "notes": Path("own")}
+    write(into, present)
+
+    done = p2pkit("get", share(FILE), "--into", str(into))
+
+    assert done.returncode == 0, done.stderr
+    assert read(into) == present
+
+
+def test_warns_of_a_leftover_file_and_keeps_it(p2pkit, share, into):
+    write(into, {f"{PART}/sub/old": b"old"})
+
+    done = p2pkit("get", share(FOLDER), "--into", str(into))
+
+    assert done.returncode == 0, done.stderr
+    name = os.path.join("notes", "sub", "old")
+    assert f"{name} is left from another download" in done.stderr
+    assert read(into) == FOLDER | {"notes/sub/old": b"old"}
+
+
+@pytest.mark.skipif(sys.platform == "win32", reason="it has no flock")
+def test_refuses_a_second_download_to_one_name(p2pkit, share, into):
+    slow = share({"notes": b"1" * 5_000_000}, "--set", "max_upload=20000")
+    other = share({"notes": b"2" * 5_000_000})
+    command = [*COMMAND, "play", slow, "--into", str(into)]
+    with subprocess.Popen(command, stdout=subprocess.PIPE) as first:
+        try:
+            assert json.loads(first.stdout.readline())["event"] == "playing"
+            done = p2pkit("get", other, "--into", str(into))
+        finally:
+            first.terminate()
+
+    assert (done.returncode, done.stdout) == (1, "")
+    assert "another process is downloading to" in done.stderr
+    assert read(into).keys() <= {PART}
+    assert b"2" not in read(into).get(PART, b"")
+
+
+@pytest.mark.skipif(sys.platform == "win32", reason="it has no flock")
+def test_a_refused_download_leaves_the_lock_in_force(tmp_path):
+    store = FileStore([File((), 4)], tmp_path / PART, is_part=True)
+
+    with locked(store):
+        for _ in range(2):
+            with pytest.raises(LocalProtocolError, match="another process"):
+                locked(store).__enter__()
+
+
+def test_a_file_system_without_locks_allows_a_download(tmp_path, monkeypatch):
+    def flock(*_):
+        raise OSError("No locks available")
+
+    monkeypatch.setattr(pytest.importorskip("fcntl"), "flock", flock)
+    store = FileStore([File((), 4)], tmp_path / PART, is_part=True)
+
+    with store, locked(store):
+        store.write(0, b"text")
+
+    assert read(tmp_path) == {PART: b"text"}
