@@ -108,3 +108,28 @@ def test_a_plain_list_gets_no_warning(read, caplog, text):
     read(text)
 
     assert not caplog.records
+
+
+@pytest.mark.parametrize(
+    "name", ["[2001:db8::{}]:4001", "host[{}]", "[eu]host[{}]", "rack[1][{}]", "n{}"]
+)
+@pytest.mark.parametrize("brackets", ["{}", "[{}]"])
+@pytest.mark.parametrize("separator", [" ", ", ", ";"])
+@pytest.mark.parametrize(
+    ("header", "line"), [("", "{}: {}"), ("node,neighbors\n", '{},"{}"')]
+)
+def test_a_name_keeps_its_square_brackets(
+    read, header, line, separator, brackets, name
+):
+    graph = nx.relabel_nodes(nx.lollipop_graph(4, 2), name.format)
+    lists = {node: brackets.format(separator.join(graph[node])) for node in graph}
+
+    loaded = read(header + "\n".join(line.format(*row) for row in lists.items()))
+
+    assert edges(loaded) == edges(graph)
+
+
+def test_a_single_neighbor_in_brackets_is_the_node_of_that_name(read):
+    loaded = read("[::1]: [::2]\n[::2]: [::1] [::3]\n[::3]: [::2]")
+
+    assert edges(loaded) == edges(nx.path_graph(["[::1]", "[::2]", "[::3]"]))
