@@ -240,10 +240,6 @@ class Downloader:
                 metainfo = await self._fetch_metadata(wanted, node)
             store = self._servers.enter_context(torrents.open_store(metainfo, folder))
             with _destination.locked(store):
-                _destination.require_no_conflict(store)
-                for leftover in _destination.leftovers(store):
-                    name = metainfo.name / leftover
-                    warn(f"{name} is left from another download, and is kept")
                 fetched = await self._fetch_pieces(metainfo, store, node)
                 path = torrents.finalize(metainfo, store)
             stopped = Operation[None]("play")
@@ -279,15 +275,23 @@ class Downloader:
     ) -> int:
         """Download the missing pieces; return their total size in bytes."""
         pieces = 0
-        if store.root.exists():
+        has_conflict = _destination.has_conflict(store)
+        if store.root.exists() and not has_conflict:
             with _progress_bar("verifying", metainfo.name, metainfo.length) as bar:
                 pieces = await torrents.verify_pieces(metainfo, store, bar.update)
         present = sum(map(metainfo.piece_size, piece_indices(pieces)))
         is_whole = pieces.bit_count() == metainfo.count
+        if has_conflict or not (is_whole or store.is_part):
+            reason = (
+                f"{store.root} already exists with different content: move it, or "
+                "choose another folder"
+            )
+            raise LocalProtocolError(reason)
+        for leftover in _destination.leftovers(store):
+            name = metainfo.name / leftover
+            warn(f"{name} is left from another download, and is kept")
         if is_whole and not self.http:
             return 0
-        if not is_whole and not store.is_part:
-            _destination.refuse(store)
         length = sum(map(metainfo.piece_size, range(metainfo.count)))
         with _progress_bar("getting", metainfo.name, length) as bar:
             bar.update(present)

@@ -187,6 +187,15 @@ def test_a_refused_download_leaves_the_lock_in_force(tmp_path):
                 locked(store).__enter__()
 
 
+def test_a_file_of_the_user_with_the_name_of_the_lock_is_kept(tmp_path):
+    write(tmp_path, {"notes.p2pkit-lock": b"mine"})
+
+    with locked(FileStore([File((), 4)], tmp_path / PART, is_part=True)):
+        pass
+
+    assert read(tmp_path) == {"notes.p2pkit-lock": b"mine"}
+
+
 def test_a_file_system_without_locks_allows_a_download(tmp_path, monkeypatch):
     def flock(*_):
         raise OSError("No locks available")

@@ -5,9 +5,7 @@ import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import NoReturn
 
-from p2pkit.core import LocalProtocolError
 from p2pkit.systems._locks import lock_download
 from p2pkit.systems.bittorrent.protocol import File
 from p2pkit.systems.bittorrent.service.torrents import FileStore
@@ -25,20 +23,12 @@ def locked(store: FileStore) -> Iterator[None]:
         try:
             yield
         finally:
-            lock.unlink(missing_ok=True)
+            if not held.tell():  # one with content is a user's file
+                lock.unlink(missing_ok=True)
 
 
-def refuse(store: FileStore) -> NoReturn:
-    """Raise `LocalProtocolError`, because other content is in a download's place."""
-    reason = (
-        f"{store.root} already exists with different content: move it, or "
-        "choose another folder"
-    )
-    raise LocalProtocolError(reason)
-
-
-def require_no_conflict(store: FileStore) -> None:
-    """Refuse a file that is too long, a wrong link, or an entry of the wrong kind."""
+def has_conflict(store: FileStore) -> bool:
+    """Return whether an entry is too long, a wrong link, or of the wrong kind."""
     files = [file for file in store.files if not file.is_padding]
     folders = {file.path[:depth] for file in files for depth in range(len(file.path))}
     entries: dict[tuple[str, ...], File | None] = dict.fromkeys(folders)
@@ -46,7 +36,8 @@ def require_no_conflict(store: FileStore) -> None:
     for parts, file in entries.items():
         path = store.root.joinpath(*parts)
         if os.path.lexists(path) and not _fits(path, file, store):
-            refuse(store)
+            return True
+    return False
 
 
 def _fits(path: Path, file: File | None, store: FileStore) -> bool:
