@@ -3,6 +3,8 @@
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from msgspec.structs import replace
+
 from p2pkit.core import Finished, Record
 from p2pkit.observe.epidemic import receipt_of
 from p2pkit.observe.paths import Hop
@@ -33,6 +35,15 @@ def story_of_path(path: Any, hops: Sequence[Hop], nodes: int) -> Story:
         _tell_steps(story)
     story.by_hop = summarize_hops(story.forward)
     return story
+
+
+def by_level(story: Story) -> Story:
+    """Return a story of first copies with tree levels for hops, which a walk skips."""
+    messages: list[StoryMessage] = []
+    for message in story.messages:
+        level = messages[message.parent - 1].hop + 1 if message.parent else 1
+        messages.append(replace(message, hop=level))
+    return replace(story, messages=messages, by_hop=summarize_hops(messages))
 
 
 def _message_of(hop: Hop, number: int) -> StoryMessage:

@@ -135,6 +135,15 @@ def test_depth_is_the_hop_count_of_events_that_count_links(counts, depths):
     assert [hop.depth for hop in hops_of(b"id", trace, LABELS)] == depths
 
 
+def test_hops_that_count_down_without_an_origin_are_not_the_depth():
+    trace = [
+        Record(1.0, "n1", Delivered("", 0, b"id", 9)),
+        Record(2.0, "n2", Delivered("", 1 << 8, b"id", 8)),
+    ]
+
+    assert [hop.depth for hop in hops_of(b"id", trace, LABELS)] == [1, 2]
+
+
 def test_unknown_rumor_raises():
     with pytest.raises(LocalProtocolError, match="no node sent 78"):
         hops_of(b"x", RUMOR)

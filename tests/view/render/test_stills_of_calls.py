@@ -3,6 +3,8 @@
 The overlays are sparse, since duplicates would hide what the last message causes.
 """
 
+import re
+
 import networkx as nx
 import pytest
 
@@ -222,6 +224,22 @@ def test_path_of_a_walk_counts_the_steps_of_the_walker(walkers, seed):
 
     assert {line.target: int(line.label) for line in shown.picture.path} == steps
     assert f"in {max(steps.values())} hops" in repr(shown)
+
+
+@pytest.mark.parametrize(
+    ("kind", "options", "title"),
+    [
+        (textbook.RandomWalk, {"walkers": 1, "ttl": 100}, "level 1"),
+        (textbook.Flooding, {}, "hop 1"),
+    ],
+)
+def test_figure_of_a_path_has_the_leaves_of_a_star_in_one_row(kind, options, title):
+    with Cluster(kind, topology=nx.star_graph(6), seed=1, **VIRTUAL) as cluster:
+        cluster.wait_ready()[0].search("birch", wait_s=9, **options)
+        svg = still(cluster, cluster.trace.of(Heard)[0]).svg()
+
+    assert re.findall(r">((?:hop|level)s? [\d-]+)<", svg) == [title]
+    assert ">6 new<" in svg
 
 
 def test_key_that_is_written_again_while_it_spreads_has_a_still():

@@ -113,7 +113,7 @@ def _draw_tree(sheet: Sheet) -> bool:
         return False
     branches = _pack(top)[1:]
     step = (BOTTOM - TOP) / (depth + 0.4)
-    labels, left = _row_labels(sheet.story, TOP, step)
+    labels, left = _row_labels(sheet, TOP, step)
     first = min(branch.x - branch.half_width for branch in branches)
     last = max(branch.x + branch.half_width for branch in branches)
     pitch = (sheet.width - MARGIN - left) / (last - first)
@@ -275,8 +275,9 @@ def _middle(row: Sequence[HopSummary]) -> float:
     return (row[0].hop + row[-1].hop) / 2
 
 
-def _row_labels(story: Story, top: float, step: float) -> tuple[list[str], float]:
+def _row_labels(sheet: Sheet, top: float, step: float) -> tuple[list[str], float]:
     """Return the counts of each hop, and the x at which the free room begins."""
+    story = sheet.story
     forward = story.forward
     reached = _reached(forward)
     pending = Counter(
@@ -287,9 +288,9 @@ def _row_labels(story: Story, top: float, step: float) -> tuple[list[str], float
     labels = []
     right = 0.0
     for row in _rows(story.by_hop):
-        title = f"hop {row[0].hop}"
+        title = f"{sheet.row_title} {row[0].hop}"
         if len(row) > 1:
-            title = f"hops {row[0].hop}-{row[-1].hop}"
+            title = f"{sheet.row_title}s {row[0].hop}-{row[-1].hop}"
         counts = _counts(row, pending)
         x: float = MARGIN
         y = top + _middle(row) * step
@@ -321,7 +322,7 @@ def _draw_bars(sheet: Sheet) -> None:
     story = sheet.story
     rows = _rows(story.by_hop)
     step = (BOTTOM - TOP) / (story.by_hop[-1].hop + 0.5)
-    labels, left = _row_labels(story, TOP, step)
+    labels, left = _row_labels(sheet, TOP, step)
     remark = "Too many messages to draw each: a bar shows those of a hop."
     sheet.ground += [*labels, note(sheet.width - MARGIN, 12, remark, anchor="end")]
     longest = max(sum(hop.messages for hop in row) for row in rows)

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from typing import Literal
 
 from p2pkit.observe.frames import HUES
+from p2pkit.scenes.path_story import FIRST_COPIES_ONLY, by_level
 from p2pkit.scenes.story import Role, Story, StoryMessage
 from p2pkit.view.model.layout import Position
 from p2pkit.view.model.picture import ROLE_COLORS
@@ -64,7 +65,8 @@ class Sheet:
     """The SVG elements of one story, in layers."""
 
     def __init__(self, story: Story, width: int = WIDTH) -> None:
-        self.story = story
+        self.story = by_level(story) if FIRST_COPIES_ONLY in story.notes else story
+        self.row_title = "hop" if self.story.by_hop == story.by_hop else "level"
         self.width = width
         self.is_narrow = width < WIDTH  # it has no room for details
         self.ground: list[str] = []
