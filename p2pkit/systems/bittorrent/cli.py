@@ -275,21 +275,21 @@ class Downloader:
     ) -> int:
         """Download the missing pieces; return their total size in bytes."""
         pieces = 0
-        has_conflict = _destination.has_conflict(store)
-        if store.root.exists() and not has_conflict:
+        conflict = _destination.find_conflict(store)
+        if store.root.exists() and not conflict:
             with _progress_bar("verifying", metainfo.name, metainfo.length) as bar:
                 pieces = await torrents.verify_pieces(metainfo, store, bar.update)
         present = sum(map(metainfo.piece_size, piece_indices(pieces)))
         is_whole = pieces.bit_count() == metainfo.count
-        if has_conflict or not (is_whole or store.is_part):
+        if conflict or not (is_whole or store.is_part):
             reason = (
-                f"{store.root} already exists with different content: move it, or "
-                "choose another folder"
+                f"{conflict or store.root} already exists with different content: "
+                "move it, or choose another folder"
             )
             raise LocalProtocolError(reason)
         for leftover in _destination.leftovers(store):
             name = metainfo.name / leftover
-            warn(f"{name} is left from another download, and is kept")
+            warn(f"{name} is not in this torrent: another download may have left it")
         if is_whole and not self.http:
             return 0
         length = sum(map(metainfo.piece_size, range(metainfo.count)))

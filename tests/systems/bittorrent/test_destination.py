@@ -104,6 +104,14 @@ def test_refuses_other_content_and_leaves_it(p2pkit, share, into, shared, presen
     assert read(into) == before
 
 
+def test_refusal_names_the_file_at_fault(p2pkit, share, into):
+    write(into, FOLDER | {"notes/sub/empty": b"mine"})
+
+    done = p2pkit("get", share(FOLDER), "--into", str(into))
+
+    assert f"{into / 'notes/sub/empty'} already exists" in done.stderr
+
+
 def test_play_serves_no_file_that_is_too_long(p2pkit, share, into):
     write(into, {"notes": b"text, and more"})
 
@@ -155,7 +163,7 @@ def test_warns_of_a_leftover_file_and_keeps_it(p2pkit, share, into):
 
     assert done.returncode == 0, done.stderr
     name = os.path.join("notes", "sub", "old")
-    assert f"{name} is left from another download" in done.stderr
+    assert f"{name} is not in this torrent" in done.stderr
     assert read(into) == FOLDER | {"notes/sub/old": b"old"}
 
 

@@ -27,17 +27,17 @@ def locked(store: FileStore) -> Iterator[None]:
                 lock.unlink(missing_ok=True)
 
 
-def has_conflict(store: FileStore) -> bool:
-    """Return whether an entry is too long, a wrong link, or of the wrong kind."""
+def find_conflict(store: FileStore) -> Path | None:
+    """Return an entry that is too long, a wrong link, or of the wrong kind, if any."""
     files = [file for file in store.files if not file.is_padding]
     folders = {file.path[:depth] for file in files for depth in range(len(file.path))}
-    entries: dict[tuple[str, ...], File | None] = dict.fromkeys(folders)
+    entries: dict[tuple[str, ...], File | None] = dict.fromkeys(sorted(folders))
     entries |= {file.path: file for file in files}
     for parts, file in entries.items():
         path = store.root.joinpath(*parts)
         if os.path.lexists(path) and not _fits(path, file, store):
-            return True
-    return False
+            return path
+    return None
 
 
 def _fits(path: Path, file: File | None, store: FileStore) -> bool:
