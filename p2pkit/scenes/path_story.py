@@ -38,7 +38,7 @@ def story_of_path(path: Any, hops: Sequence[Hop], nodes: int) -> Story:
 
 
 def by_level(story: Story) -> Story:
-    """Return a story of first copies with tree levels for hops, which a walk skips."""
+    """Return first copies by tree level; by hop, a walk's siblings share a column."""
     messages: list[StoryMessage] = []
     for message in story.messages:
         level = messages[message.parent - 1].hop + 1 if message.parent else 1

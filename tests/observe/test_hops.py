@@ -118,7 +118,7 @@ def test_simultaneous_deliveries_are_ordered_by_hop_count():
     ("counts", "depths"),
     [
         ([0, 1, 7], [1, 7]),  # a walker has gone back and forth
-        ([0, 5, 3], [5, 3]),  # a slower walker has come by a shorter way
+        ([0, 6, 2], [6, 7]),  # an ultrapeer gives its leaves a query without the count
         ([0, 0, 0], [1, 2]),
         ([0, 0, 1], [1, 2]),
         ([7, 6, 5], [1, 2]),  # the hops that are left
@@ -133,6 +133,16 @@ def test_depth_is_the_hop_count_of_events_that_count_links(counts, depths):
     ]
 
     assert [hop.depth for hop in hops_of(b"id", trace, LABELS)] == depths
+
+
+def test_slower_walker_that_came_by_a_shorter_way_keeps_its_own_count():
+    visits = [("n0", None, 0), ("n1", 0, 5), ("n1", 0, 1), ("n2", 1 << 8, 2)]
+    trace = [
+        Record(float(at_s), node, Delivered("", sender, b"id", hops))
+        for at_s, (node, sender, hops) in enumerate(visits)
+    ]
+
+    assert [hop.depth for hop in hops_of(b"id", trace, LABELS)] == [5, 2]
 
 
 def test_hops_that_count_down_without_an_origin_are_not_the_depth():

@@ -242,6 +242,22 @@ def test_figure_of_a_path_has_the_leaves_of_a_star_in_one_row(kind, options, tit
     assert ">6 new<" in svg
 
 
+@pytest.mark.slow
+def test_path_of_a_walk_among_ultrapeers_counts_the_step_to_a_leaf():
+    with Cluster(protocols.Supernodes, 40, seed=2, **VIRTUAL) as cluster:
+        cluster.wait_ready()[30].share("song")
+        cluster.advance(60)
+        view = watch(cluster, where="still", show=False)
+        cluster[1].search("song", "walk")
+        pictures = (
+            final_still(cluster, view),
+            still(cluster, cluster.trace.of(Heard)[0]),
+        )
+
+    for shown in pictures:
+        assert min(int(x.label) for x in shown.picture.path if x.target == "n30") == 7
+
+
 def test_key_that_is_written_again_while_it_spreads_has_a_still():
     with Cluster(protocols.AntiEntropy, 8, seed=10, **VIRTUAL) as cluster:
         view = watch(cluster.wait_ready(), where="still", show=False)
