@@ -14,7 +14,7 @@ from p2pkit.core import CaptureError
 from p2pkit.core.errors import os_errors_as
 from p2pkit.observe.capture import pcapng, synthesis
 from p2pkit.observe.capture.balance import Balance
-from p2pkit.observe.capture.headers import SYN
+from p2pkit.observe.capture.headers import FIN, RST, SYN
 from p2pkit.observe.capture.ledger import TAP_REMARK
 from p2pkit.observe.capture.packets import Packets, checksum_of, write
 from p2pkit.observe.capture.streams import TcpPacket, whole_segments
@@ -37,15 +37,24 @@ class _Copy(NamedTuple):
 
 
 class Selection:
-    """The packets of a finished capture that carry the messages of some stories."""
+    """The packets of a finished capture that carry the messages of some stories.
+
+    After `ended_s`, the capture went on only for their acknowledgments and closes.
+    """
 
     def __init__(
-        self, run: ClusterRun, capture: Packets, stories: Iterable[StoryBuilder]
+        self,
+        run: ClusterRun,
+        capture: Packets,
+        stories: Iterable[StoryBuilder],
+        ended_s: float,
     ) -> None:
         self._run = run
+        self._ended_s = ended_s
         self._capture = capture
         self._messages = capture.said
         self._reading = capture.reading
+        self._at_s = self._reading.at_s
         self._parts: dict[int, str] = {}  # by index among the captured messages
         self._missing = 0
         self._dropped = 0
@@ -58,7 +67,7 @@ class Selection:
             chosen.update(datagram.packets)
         segments = [segment for segment, _ in whole_segments(self._reading)]
         chosen.update(self._data_segments(segments))
-        chosen |= set(_supporting_segments(segments, chosen))
+        chosen |= set(self._supporting(segments, chosen))
         self._chosen = sorted(chosen)
 
     def _match(self, stories: Iterable[StoryBuilder]) -> None:
@@ -150,6 +159,48 @@ class Selection:
             if segment.length and left_bytes[way]:
                 left_bytes[way] = max(0, left_bytes[way] - segment.length)
                 yield segment.packet
+
+    def _supporting(self, segments: list[TcpPacket], chosen: set[int]) -> Iterator[int]:
+        """Yield the handshakes, acknowledgments and retransmissions of chosen segments.
+
+        A handshake belongs to the first data of its connection, and any other empty
+        segment to the latest data that its sender received.
+        """
+        handshakes: dict[frozenset[int], list[int]] = {}
+        openings: dict[frozenset[int], int] = {}  # the SYNs of the calls' connections
+        answers_chosen: dict[tuple[int, int], bool] = {}
+        sent = set[tuple[tuple[int, int], int]]()
+        for segment in segments:
+            way = segment.source, segment.destination
+            connection = frozenset(way)
+            if segment.length:
+                is_chosen = segment.packet in chosen or (way, segment.sequence) in sent
+                answers_chosen[segment.destination, segment.source] = is_chosen
+                if handshake := handshakes.pop(connection, []):
+                    answers_chosen[way] = is_chosen
+                    if is_chosen:
+                        openings[connection] = handshake[0]
+                if is_chosen:
+                    sent.add((way, segment.sequence))
+                    yield from (*handshake, segment.packet)
+            elif segment.flags & SYN or connection in handshakes:
+                handshakes.setdefault(connection, []).append(segment.packet)
+            elif self._is_unrelated_close(segment, openings.get(connection)):
+                answers_chosen[way] = answers_chosen[way[::-1]] = False
+            elif answers_chosen.get(way):
+                yield segment.packet
+
+    def _is_unrelated_close(self, segment: TcpPacket, opening: int | None) -> bool:
+        """Return whether it is a late close of an older connection, or by a crash."""
+        at_s = self._at_s[segment.packet]
+        if not segment.flags & (FIN | RST) or at_s <= self._ended_s:
+            return False
+        if opening is None:
+            return True
+        ends = segment.source, segment.destination
+        nodes = (self._run.by_name.get(self._reading.hosts[end]) for end in ends)
+        opened_s = self._at_s[opening]
+        return any(opened_s < node.ending_s <= at_s for node in nodes if node)
 
     def account(self) -> Account:
         """Return the number of packets, and their bytes by purpose."""
@@ -247,29 +298,3 @@ def _is_next_nearer(
     candidates: list[tuple[float, int]], place: int, at_s: float
 ) -> bool:
     return abs(candidates[place + 1][0] - at_s) <= abs(candidates[place][0] - at_s)
-
-
-def _supporting_segments(segments: list[TcpPacket], chosen: set[int]) -> Iterator[int]:
-    """Yield the handshakes, acknowledgments and retransmissions of chosen segments.
-
-    A handshake belongs to the first data of its connection, and any other empty segment
-    to the latest data that its sender received.
-    """
-    handshakes: dict[frozenset[int], list[int]] = {}
-    answers_chosen: dict[tuple[int, int], bool] = {}
-    sent = set[tuple[tuple[int, int], int]]()
-    for segment in segments:
-        way = segment.source, segment.destination
-        connection = frozenset(way)
-        if segment.length:
-            is_chosen = segment.packet in chosen or (way, segment.sequence) in sent
-            answers_chosen[segment.destination, segment.source] = is_chosen
-            if handshake := handshakes.pop(connection, []):
-                answers_chosen[way] = is_chosen
-            if is_chosen:
-                sent.add((way, segment.sequence))
-                yield from (*handshake, segment.packet)
-        elif segment.flags & SYN or connection in handshakes:
-            handshakes.setdefault(connection, []).append(segment.packet)
-        elif answers_chosen.get(way):
-            yield segment.packet

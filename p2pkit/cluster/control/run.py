@@ -408,6 +408,7 @@ class ClusterRun:
             node.mark_dead(f"{node.name} was killed")
             return
         node.require("alive", "paused")
+        node.ending_s = self.carrier.now()
         if self.hosts.stays_stuck([node]):
             self._kill_stuck(node)
             return
@@ -440,6 +441,7 @@ class ClusterRun:
     def stop(self, node: NodeRecord) -> None:
         """Stop a node gracefully; one that is stuck can only be killed."""
         node.require("alive")
+        node.ending_s = self.carrier.now()
         if self.hosts.stays_stuck([node]):
             self._kill_stuck(node)
             return
@@ -776,6 +778,7 @@ class ClusterRun:
             self.frame_builder.begin_note(node.name, f"{node.name} crashed")
             # First, since another thread may report as soon as it sees the state.
             self.unreported_crashes.append((node.name, record.event))
+            node.ending_s = record.at_s
             node.mark_dead(record.event.sentence(node.name), has_failed=True)
             node.crash = record.event
             self.explainer.on_failure(node)
