@@ -373,7 +373,7 @@ def table(reading: Reading) -> pd.DataFrame:
     columns["type"] = types_column(types)
     columns["answers"] = types_column(Types(answered, types.names))
     for layer in ("link_bytes", "network_bytes", "transport_bytes", "payload_bytes"):
-        columns[layer] = getattr(headers, layer).copy()
+        columns[layer] = getattr(headers, layer).astype(np.int64)
     columns["wire_bytes"] = records.wire.copy()
     columns["truncated"] = headers.is_truncated.copy()
     columns["offset"] = records.start.copy()

@@ -45,6 +45,13 @@ def test_row_has_endpoints_message_type_and_sizes(tmp_path: Path) -> None:
     assert row.wire_bytes == 28 + len(FIND)
 
 
+def test_sizes_do_not_overflow_in_arithmetic(tmp_path: Path) -> None:
+    rows = table_of(tmp_path, [files.udp(FIND, A, B)])
+
+    assert list(rows.transport_bytes * 64) == [512]
+    assert set(map(str, rows.filter(like="_bytes").dtypes)) == {"int64"}
+
+
 def test_reply_is_labeled_with_its_request_type(tmp_path: Path) -> None:
     packets = [
         files.udp(FIND, A, B),
