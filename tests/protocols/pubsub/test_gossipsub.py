@@ -168,6 +168,18 @@ def test_iwant_for_one_message_is_served_at_most_three_times():
     assert len(bench.sent(m.Publish)) == 3
 
 
+def test_a_fetched_message_counts_the_links_that_it_has_crossed():
+    bench = Bench(peers=2)
+    own = bench.node.publish("t", b"ours")
+    bench.deliver(bench.streams_of[0], publish(1, hops=3))
+    relayed = message_id("t", b"\1", b"news")
+    bench.ctx.take_all()
+
+    bench.deliver(bench.streams_of[1], m.IWant((own, relayed)))
+
+    assert [message.hops for _, message in bench.sent(m.Publish)] == [1, 4]
+
+
 def test_unsubscribed_node_publishes_to_a_fanout():
     bench = Bench(peers=10)
     for stream in bench.streams_of:
