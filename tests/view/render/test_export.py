@@ -113,6 +113,18 @@ def test_pyvis_has_every_message_and_its_page_those_of_the_picture(nodes, caplog
     assert caplog.messages == []
 
 
+def test_pyvis_curves_only_the_arrows_that_would_cover_each_other(overlay):
+    ways = [("n04", "n03"), ("n03", "n04"), ("n04", "n08")]
+    hops = [Hop(i, 0.0, *way, "Walk", True, i + 1) for i, way in enumerate(ways)]
+
+    edges = still(overlay, hops, layout="circle").to_pyvis().edges
+
+    curves = {edge["id"]: edge["smooth"] for edge in edges if "smooth" in edge}
+    # The same turn takes opposite arrows to opposite sides.
+    clockwise = {"enabled": True, "type": "curvedCW", "roundness": 0.2}
+    assert curves == {"step-1": clockwise, "step-2": clockwise}
+
+
 def test_pyvis_warns_of_messages_that_it_lacks(overlay, caplog):
     hops = [Hop(i, 0.0, "n04", "n03", "Ping", True, i + 1) for i in range(2001)]
 
