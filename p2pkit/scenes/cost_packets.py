@@ -190,17 +190,17 @@ class Selection:
             elif answers_chosen.get(way):
                 yield segment.packet
 
-    def _is_unrelated_close(self, segment: TcpPacket, opening: int | None) -> bool:
-        """Return whether it is a late close of an older connection, or by a crash."""
-        at_s = self._at_s[segment.packet]
-        if not segment.flags & (FIN | RST) or at_s <= self._ended_s:
+    def _is_unrelated_close(self, empty: TcpPacket, opening: int | None) -> bool:
+        """Return whether it is a late close of an older stream, or of a dead node's."""
+        at_s = self._at_s[empty.packet]
+        if not empty.flags & (FIN | RST) or at_s <= self._ended_s:
             return False
         if opening is None:
             return True
-        ends = segment.source, segment.destination
-        nodes = (self._run.by_name.get(self._reading.hosts[end]) for end in ends)
-        opened_s = self._at_s[opening]
-        return any(opened_s < node.ending_s <= at_s for node in nodes if node)
+        names = (self._reading.hosts[end] for end in (empty.source, empty.destination))
+        nodes = filter(None, map(self._run.by_name.get, names))
+        syn_s = self._at_s[opening]
+        return any(node.has_failed or syn_s < node.ending_s <= at_s for node in nodes)
 
     def account(self) -> Account:
         """Return the number of packets, and their bytes by purpose."""

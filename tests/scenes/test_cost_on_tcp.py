@@ -1,10 +1,12 @@
 """What calls cost on TCP, whose last packets follow the end of a call."""
 
+import os
 from collections import Counter
 
 import pytest
 
 from p2pkit import Cluster, measure_cost
+from p2pkit.cluster.backends.real import RealCarrier
 from p2pkit.core import ClusterError, Message, MsgpackCodec, Protocol
 from p2pkit.faults import Uniform
 from p2pkit.protocols import Floodsub
@@ -51,6 +53,12 @@ class Download(Protocol):
     def fail(self):
         raise ZeroDivisionError
 
+    def exit(self):
+        os._exit(1)
+
+    def linger(self):
+        self.ctx.after(QUIET_S, lambda: None)
+
     def on_connected(self, peer):
         if peer == self.server:
             self.ctx.send(peer, Get())
@@ -86,14 +94,17 @@ def types(packets):
 def after_the_call(monkeypatch):
     """Return a list of functions that run as the wait for TCP begins."""
     actions = []
-    wait = cost_module._wait_for_tcp
+    advance = RealCarrier.advance
 
-    def act_and_wait(*arguments):
-        while actions:
-            actions.pop(0)()
-        wait(*arguments)
+    def act_and_advance(carrier, seconds):
+        if seconds > cost_module.MAX_POLL_S:
+            due = actions.copy()
+            actions.clear()
+            for action in due:
+                action()
+        advance(carrier, seconds)
 
-    monkeypatch.setattr(cost_module, "_wait_for_tcp", act_and_wait)
+    monkeypatch.setattr(RealCarrier, "advance", act_and_advance)
     return actions
 
 
@@ -135,8 +146,15 @@ def crash_by_a_bug(cluster, index):
         cluster[index].fail()
 
 
+def exit_process(cluster, index):
+    with pytest.raises(ClusterError, match="process"):
+        cluster[index].exit()
+
+
 @pytest.mark.parametrize("is_open", [False, True], ids=["new", "older"])
-@pytest.mark.parametrize("end", [Cluster.kill, Cluster.restart, crash_by_a_bug])
+@pytest.mark.parametrize(
+    "end", [Cluster.kill, Cluster.restart, crash_by_a_bug, exit_process]
+)
 def test_leaves_out_the_closes_of_a_peer_that_ends_later(after_the_call, end, is_open):
     with started(Download) as cluster:
         server = cluster[1].address
@@ -147,8 +165,8 @@ def test_leaves_out_the_closes_of_a_peer_that_ends_later(after_the_call, end, is
         with cluster.capture() as everything, measure_cost(cluster) as cost:
             cluster[0].get(server, closes=False)
 
-    assert types(everything).keys() & {"fin", "rst"}
-    assert not types(cost.packets).keys() & {"fin", "rst"}
+    seen = list(everything.table().type)
+    assert list(cost.packets.table().type) == seen[: seen.index("fin")]
     assert types(cost.packets)["data"] == 2
 
 
@@ -159,6 +177,18 @@ def test_keeps_a_close_that_precedes_the_crash_of_the_peer(after_the_call):
         after_the_call.append(lambda: cluster.kill(1))
         with measure_cost(cluster) as cost:
             cluster[0].get(cluster[1].address, closes=True)
+
+    assert types(cost.packets)["fin"] == 2
+
+
+def test_counts_the_close_of_an_older_connection_while_the_calls_last():
+    with started(Download) as cluster:
+        server = cluster[1].address
+        with measure_cost(cluster):
+            cluster[0].get(server, closes=False)
+        with measure_cost(cluster) as cost:
+            cluster[0].get(server, closes=True)
+            cluster[0].linger()
 
     assert types(cost.packets)["fin"] == 2
 

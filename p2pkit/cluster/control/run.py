@@ -778,7 +778,6 @@ class ClusterRun:
             self.frame_builder.begin_note(node.name, f"{node.name} crashed")
             # First, since another thread may report as soon as it sees the state.
             self.unreported_crashes.append((node.name, record.event))
-            node.ending_s = record.at_s
             node.mark_dead(record.event.sentence(node.name), has_failed=True)
             node.crash = record.event
             self.explainer.on_failure(node)
