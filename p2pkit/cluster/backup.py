@@ -8,7 +8,6 @@ that is interrupted leaves the one before it whole.
 from __future__ import annotations
 
 import logging
-import os
 from collections.abc import Callable, Iterable, Sequence
 from hashlib import sha256
 from itertools import cycle, islice
@@ -19,6 +18,7 @@ import msgspec
 
 from p2pkit.cluster.control.run import ClusterRun
 from p2pkit.core import Address, ClusterError, P2PError, format_address
+from p2pkit.core._files import decode_text, replace_file
 
 if TYPE_CHECKING:
     from p2pkit.protocols.recovery import RestoreCall
@@ -84,25 +84,15 @@ def write_backup(
         if (folder / MANIFEST).exists() and not overwrite:
             reason = f"{folder} has a backup: choose another, or say overwrite=True"
             raise BackupError(reason)
-        folder.mkdir(parents=True, exist_ok=True)
         for entry, disk in zip(entries, disks, strict=True):
-            _replace(folder / entry.file, disk.data)
-        _replace(folder / MANIFEST, text)
+            replace_file(folder / entry.file, disk.data, durable=True)
+        replace_file(folder / MANIFEST, text, durable=True)
         current = {folder / entry.file for entry in entries}
         for old in set(folder.glob("[0-9a-f]" * 64 + ".disk")) - current:
             old.unlink()
     except OSError as error:
         reason = f"{folder} cannot be written ({error.strerror}): choose another folder"
         raise BackupError(reason) from error
-
-
-def _replace(path: Path, data: bytes) -> None:
-    draft = path.with_name(".backup.part")
-    with draft.open("wb") as file:
-        file.write(data)
-        file.flush()
-        os.fsync(file.fileno())
-    draft.replace(path)
 
 
 def read_backup(folder: Path, protocol: type) -> list[SavedState]:
@@ -133,7 +123,7 @@ def backup_date_s(folder: Path) -> float:
 def _manifest(path: Path) -> _Manifest:
     data = _read(path, "name the folder of a backup")
     try:
-        text = data.decode("utf-8-sig")
+        text = decode_text(data)
         version = msgspec.json.decode(text, type=_VersionHeader).version
         if version != VERSION:
             reason = f"{path} has version {version}, not {VERSION}: update p2pkit"

@@ -160,7 +160,7 @@ def secret_of(path: Path | None) -> str:
 
     It is empty if there is none.
 
-    Raises `LabError` if the given file is empty, or its encoding cannot be determined.
+    Raises `LabError` if the given file is empty, or is not Unicode.
     """
     from p2pkit.classroom.lab_files.tables import text_of
     from p2pkit.classroom.labs.lab import course_secret

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from contextlib import suppress
 from datetime import datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
@@ -212,14 +211,12 @@ def _downloads(
 
 def _lock(out: Path, context: typer.Context) -> None:
     """Hold the output folder until the command ends, as it reads the ledger once."""
-    out.mkdir(parents=True, exist_ok=True)
-    with suppress(ImportError, OSError):  # Windows and some file systems have no flock
-        from fcntl import LOCK_EX, LOCK_NB, flock
+    from p2pkit.core import LabError
+    from p2pkit.core._files import LOCK_SUFFIX, file_lock
 
-        try:
-            flock(context.with_resource((out / ".lock").open("a")), LOCK_EX | LOCK_NB)
-        except BlockingIOError:
-            fail(f"another p2pkit grade is using {out}: wait for it, or stop it")
+    out.mkdir(parents=True, exist_ok=True)
+    reason = f"another p2pkit grade is using {out}: wait for it, or stop it"
+    context.with_resource(file_lock(out / LOCK_SUFFIX, LabError(reason)))
 
 
 def _explain(folder: GradesFolder, student: str, only: Sequence[str]) -> None:

@@ -191,9 +191,9 @@ def similar(
 ) -> None:
     """Show pairs of submissions that share code side by side; runs none of it."""
     from p2pkit.classroom.grading.comparison import compare
-    from p2pkit.classroom.grading.results import replace_file
     from p2pkit.classroom.lab_files import released
     from p2pkit.classroom.labs.wording import pluralize
+    from p2pkit.core._files import replace_file
 
     settings = settings_of(
         settings_file, course=course, out=out, roster=roster, column=column, names=names

@@ -52,7 +52,6 @@ def paper(
     The problems are runs of the textbook protocols, seeded by the course secret, the
     test's name and the student's id. Both files go to grades/paper/.
     """
-    from p2pkit.classroom.grading.results import replace_file
     from p2pkit.classroom.lab_files.rosters import roster_in
     from p2pkit.classroom.labs.wording import pluralize
     from p2pkit.classroom.paper.sheets import (
@@ -62,6 +61,7 @@ def paper(
         sheets_html,
     )
     from p2pkit.classroom.paper.topics import TOPICS, require_topic
+    from p2pkit.core._files import replace_file
 
     if not TEST_NAME.fullmatch(test):
         fail(f"cannot name a test {test!r}: use at most 40 letters, digits, - and _")

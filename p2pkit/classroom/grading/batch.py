@@ -212,6 +212,8 @@ class Batch:
             data = notebooks.content(submission.path)
         except Unreadable as error:
             return Outcome(submission, _refusal(task, b"", str(error)))
+        if record := _unrepeatable_record(task, data):
+            return Outcome(submission, record, was_kept=True)
         key = task.key(data)
         record = None if self.fresh else Store(task.store).get(submission, key)
         is_this_file = record and record.result.content == notebooks.digest(data)
@@ -270,6 +272,16 @@ class Batch:
         if code == 0:
             record = record or store.get(submission, "")  # why the machine could not
         return Outcome(submission, record or _refusal(task, data, why), took_s)
+
+
+def _unrepeatable_record(task: Task, data: bytes) -> Record | None:
+    """Return the stored grade of a file in a code page, which the grader refuses."""
+    if notebooks.is_unicode(data):
+        return None
+    record = Store(task.store).latest(task.submission)
+    if record is None or record.result.refused:
+        return None
+    return record if record.result.content == notebooks.digest(data) else None
 
 
 def _refusal(task: Task, data: bytes, why: str) -> Record:

@@ -10,8 +10,9 @@ from pathlib import Path
 import msgspec
 
 from p2pkit.classroom.grading.gradebook import Grade
-from p2pkit.classroom.grading.results import Result, replace_file
+from p2pkit.classroom.grading.results import Result
 from p2pkit.core import LabError
+from p2pkit.core._files import replace_file
 
 
 class _Given(msgspec.Struct, frozen=True):

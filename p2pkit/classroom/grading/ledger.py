@@ -30,10 +30,10 @@ from p2pkit.classroom.grading.results import (
     Result,
     Store,
     encode_result,
-    replace_file,
 )
 from p2pkit.classroom.grading.settings import Pairs
 from p2pkit.core import LabError
+from p2pkit.core._files import replace_file
 
 VERSION = 2
 

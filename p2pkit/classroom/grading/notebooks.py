@@ -13,6 +13,7 @@ from typing import Any
 import msgspec
 
 from p2pkit.core import LabError
+from p2pkit.core._files import decode_text
 from p2pkit.core.libraries import load
 
 MAX_BYTES = 64 << 20
@@ -111,11 +112,12 @@ def digest(data: bytes) -> str:
 def notebook(data: bytes) -> Any:
     """Parse bytes into a notebook in the current format, without outputs.
 
-    Raises `Unreadable` if they are not a valid notebook.
+    Raises `Unreadable` if they are not a valid notebook. Bytes that are not Unicode
+    become U+FFFD, so that the teacher can read what a ledger holds; it is not graded.
     """
     try:
         _limit_containers(data)
-        raw = json.loads(data if is_unicode(data) else data.decode("cp1252", "replace"))
+        raw = json.loads(decode_text(data, "replace"))
         _require_shape(raw)
         _limit_cells(_cells_of(raw))
         _strip_outputs(raw)
@@ -125,7 +127,7 @@ def notebook(data: bytes) -> Any:
     except RecursionError:
         reason = "it is nested too deep to be a notebook"
         raise Unreadable(reason) from None
-    except (json.JSONDecodeError, UnicodeDecodeError):
+    except json.JSONDecodeError:
         reason = (
             "it is not a valid notebook: the file is incomplete or of another type; "
             "save it in Jupyter and submit it again"
@@ -189,7 +191,7 @@ def _limit_depth(value: Any, most: int) -> None:
 def is_unicode(data: bytes) -> bool:
     """Return whether a notebook is encoded as Unicode rather than a code page."""
     try:
-        data.decode(json.detect_encoding(data))
+        decode_text(data)
     except UnicodeDecodeError:
         return False
     return True

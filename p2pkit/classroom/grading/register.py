@@ -17,7 +17,6 @@ from p2pkit.classroom.lab_files.rosters import (
     participant_in,
 )
 from p2pkit.classroom.lab_files.tables import (
-    LATIN_PAGES,
     WORKBOOK,
     Rows,
     plain_word,
@@ -326,7 +325,7 @@ class Register:
                 yield "canvas", cell
             elif heading in ID_HEADINGS | MAIL_HEADINGS and cell:
                 yield "login", key_of(cell.removeprefix("#"))
-        for name in _spellings(full_name(table, student), table.encoding):
+        for name in _spellings(full_name(table, student)):
             words = _words(name)
             yield "name", " ".join(sorted(words))
             for cut in range(len(words)):  # Canvas writes "lastfirst"
@@ -454,15 +453,9 @@ def _words(name: str) -> list[str]:
     return [word for part in re.split(r"[\s,_-]+", name) if (word := plain_word(part))]
 
 
-def _spellings(name: str, encoding: str) -> set[str]:
-    """Return a name, its transliteration, and its readings in similar code pages."""
-    spellings = {name, name.casefold().translate(UMLAUTS)}
-    if encoding in LATIN_PAGES:
-        for page in LATIN_PAGES:
-            other = name.encode(encoding, "replace").decode(page, "replace")
-            if all(char.isascii() or char.isalpha() for char in other):
-                spellings.add(other)
-    return spellings - {""}
+def _spellings(name: str) -> set[str]:
+    """Return a name and its transliteration."""
+    return {name, name.casefold().translate(UMLAUTS)} - {""}
 
 
 def _require_one(matches: set[str], name: str) -> str:

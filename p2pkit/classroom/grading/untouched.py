@@ -4,7 +4,6 @@ Each released exercise cell carries a checksum of its stub, so this needs no sou
 holds for the handouts of every release. A forged checksum only harms its author.
 """
 
-from codecs import BOM_UTF8
 from typing import Any
 
 import msgspec
@@ -16,6 +15,7 @@ from p2pkit.classroom.lab_files.release import (
     mark_of,
     names_in,
 )
+from p2pkit.core._files import decode_text
 
 
 class _SavedCell(msgspec.Struct):
@@ -37,7 +37,7 @@ class _SavedNotebook(msgspec.Struct):
 def is_untouched(data: bytes) -> bool:
     """Return whether a file is a lab without work; False if that is not certain."""
     try:
-        notebook = msgspec.json.decode(data.removeprefix(BOM_UTF8), type=_SavedNotebook)
+        notebook = msgspec.json.decode(decode_text(data), type=_SavedNotebook)
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
         return False
     exercises = []

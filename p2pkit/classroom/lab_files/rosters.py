@@ -10,7 +10,7 @@ from collections.abc import Container, Iterable, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from p2pkit.classroom.lab_files.tables import Rows, plain_word, plain_words, read_tables
+from p2pkit.classroom.lab_files.tables import Rows, plain_word, plain_words, tables_in
 from p2pkit.core import LabError
 
 STUDENT = re.compile(r"[A-Za-z0-9][A-Za-z0-9._@'+-]{0,63}")
@@ -98,9 +98,8 @@ class Roster(NamedTuple):
     # Column headings; empty for a list with one id per line
     headings: tuple[str, ...] = ()
     column: int = 0  # index of the id column
-    notes: tuple[str, ...] = ()  # on skipped rows and an inferred encoding
+    notes: tuple[str, ...] = ()  # on skipped rows
     skipped: tuple[tuple[str, ...], ...] = ()  # the rows that are not students
-    encoding: str = ""  # if it was inferred
 
     @property
     def is_canvas(self) -> bool:
@@ -130,8 +129,7 @@ def roster_in(path: Path, column: str = "") -> Roster:
     `column` is the heading of the ids; by default it is detected. Raises `LabError` if
     the file lists no student or is ambiguous; the message gives the choices.
     """
-    readings, encoding = read_tables(path)
-    readings = [rows for rows in readings if any(map(any, rows))]
+    readings = [rows for rows in tables_in(path) if any(map(any, rows))]
     if not readings:
         raise _empty_error(path)
     tables = [table for rows in readings if (table := _table(rows, column))]
@@ -139,18 +137,12 @@ def roster_in(path: Path, column: str = "") -> Roster:
         return _from_id_list(path, readings, column)
     # The right separator is the one that splits the headings into the most columns.
     rows, heading_row = max(tables, key=lambda table: len(table[0][table[1]]))
-    roster = _roster(
-        path, rows, heading_row, _id_column(path, rows, heading_row, column)
-    )
-    if not encoding:
-        return roster
-    note = f"{path} was read as {encoding}; if names look wrong, save it as UTF-8"
-    return roster._replace(notes=(*roster.notes, note), encoding=encoding)
+    return _roster(path, rows, heading_row, _id_column(path, rows, heading_row, column))
 
 
 def is_list_without(path: Path, heading: str) -> bool:
     """Return whether a file has a single column, which lacks this heading."""
-    readings, _ = read_tables(path)
+    readings = tables_in(path)
     is_list = all(sum(map(bool, row)) <= 1 for rows in readings for row in rows)
     return is_list and not any(_table(rows, heading) for rows in readings)
 

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from p2pkit.classroom.lectures.hidden_cells import with_hidden_answers
+from p2pkit.core._files import replace_file
 
 PARTS = {
     "Introduction": ("00_start_here", "01_what_is_p2p", "02_reading_the_overlay"),
@@ -202,13 +203,5 @@ def _work_log(notebook: Path) -> Path:
 
 def _write_with_original(path: Path, original: Path, content: bytes) -> None:
     """Write a file atomically, and then the copy that later shows if it was edited."""
-    path.parent.mkdir(parents=True, exist_ok=True)
-    original.parent.mkdir(parents=True, exist_ok=True)
-    # Half a file, left by a full disk or Ctrl-C, would count as an edit.
-    draft = path.with_name(f".{os.getpid()}.part")
-    try:
-        draft.write_bytes(content)
-        draft.replace(path)
-    finally:
-        draft.unlink(missing_ok=True)
-    original.write_bytes(content)
+    replace_file(path, content)  # half a file would count as an edit
+    replace_file(original, content)

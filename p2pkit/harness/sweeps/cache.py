@@ -15,7 +15,6 @@ import json
 import logging
 import os
 import re
-import secrets
 import sys
 from collections.abc import Iterable
 from contextlib import suppress
@@ -25,6 +24,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 from urllib.parse import unquote, urlsplit
 
+from p2pkit.core._files import replace_file
 from p2pkit.core.error_reports import LIBRARY_DIRS
 from p2pkit.harness.support.validation import require
 from p2pkit.harness.sweeps.cells import Cell, Rows
@@ -101,9 +101,7 @@ class Cache:
             elif repr(json.loads(text)[1]) != repr(outcome.rows):
                 self._report("results must be numbers, text, or lists of those")
             else:
-                draft = key.with_suffix(f".{secrets.token_hex(4)}.tmp")
-                draft.write_text(text)
-                draft.replace(key)
+                replace_file(key, text.encode())
         except (OSError, TypeError, ValueError) as error:
             self._report(str(getattr(error, "strerror", error)))
 

@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, Self, cast, overload
 import msgspec
 
 from p2pkit.core import CaptureError, Codec, Counters, validate
+from p2pkit.core._files import decode_text
 from p2pkit.core.errors import os_errors_as
 from p2pkit.core.libraries import install_line
 from p2pkit.observe.capture.balance import Balance
@@ -558,7 +559,7 @@ def read(path: Path) -> Note | None:
         reason = f"{beside} is not a regular file: rename it, or the capture"
         raise CaptureError(reason)
     try:
-        return msgspec.json.decode(beside.read_text("utf-8-sig"), type=Note)
+        return msgspec.json.decode(decode_text(beside.read_bytes()), type=Note)
     except FileNotFoundError:
         return None
     except (msgspec.MsgspecError, OSError, UnicodeError, RecursionError) as error:

@@ -10,11 +10,11 @@ the file is refused.
 import re
 from collections.abc import Sequence
 
+from p2pkit.core._files import normalize_newlines
 from p2pkit.observe.inputs.churn_columns import DATE
 from p2pkit.observe.inputs.tables import (
     FormatError,
     TextTable,
-    normalize_newlines,
     parse_number,
     parse_table,
 )

@@ -1,7 +1,6 @@
 """`p2pkit node boinc`: run a project server for a job file, or a volunteer."""
 
 import asyncio
-import codecs
 import inspect
 import json
 import secrets
@@ -11,13 +10,14 @@ from contextlib import ExitStack, asynccontextmanager, redirect_stdout
 from functools import partial
 from hashlib import sha256
 from importlib.machinery import ModuleSpec, SourceFileLoader
-from importlib.util import decode_source, module_from_spec
+from importlib.util import module_from_spec
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from p2pkit.cli.guard import say, warn
 from p2pkit.cli.node import NodePlan, Service
 from p2pkit.core import Crashed, LocalProtocolError, Record
+from p2pkit.core._files import decode_text, normalize_newlines, replace_file
 from p2pkit.net.node import NetNode
 from p2pkit.systems.boinc import service
 from p2pkit.systems.boinc.protocol import Accepted, GivenUp, Starved, values
@@ -78,15 +78,17 @@ def prepare(
 
 def read_jobs(path: Path) -> Jobs:
     """Read a file that defines ``inputs`` and ``job`` (or a single function)."""
-    data = path.read_bytes()
+    try:
+        source = normalize_newlines(decode_text(path.read_bytes()))
+    except UnicodeDecodeError as error:
+        reason = f"{path} is not text in UTF-8 or UTF-16: save it as UTF-8"
+        raise LocalProtocolError(reason) from error
     # Python 3.15 warns when it formats a traceback of a module without a loader.
     spec = ModuleSpec("boinc_jobs", SourceFileLoader("boinc_jobs", str(path)))
     module = sys.modules["boinc_jobs"] = module_from_spec(spec)
     module.__file__ = str(path)
     names = vars(module)
     try:
-        is_wide = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
-        source = decode_source(data.decode("utf-16").encode() if is_wide else data)
         with redirect_stdout(sys.stderr):  # stdout is for lines of JSON
             exec(compile(source, path, "exec", dont_inherit=True), names)
             declared = names.get("inputs", names.get("INPUTS"))
@@ -127,10 +129,8 @@ def _report_results(node: NetNode, folder: Path, current: str) -> None:
         written.add(batch)
         name = "results" if batch == current else f"results-{batch}"
         path = folder / f"{name}.jsonl"
-        new = folder / f"{name}.new"
         lines = [_result_row(unit) for unit in db.units_of(batch)]
-        new.write_text("".join(json.dumps(line) + "\n" for line in lines), "utf-8")
-        new.replace(path)
+        replace_file(path, "".join(json.dumps(line) + "\n" for line in lines).encode())
         failed = sum("error" in line for line in lines)
         done = {"event": "done", "batch": batch, "units": len(lines), "failed": failed}
         say(json.dumps(done | {"results": str(path)}))

@@ -90,8 +90,8 @@ def open_part_file(link: Ed2kLink, folder: Path) -> Iterator[File]:
     if part.is_symlink() or (part.exists() and not part.is_file()):
         reason = f"{part} is not a regular file: remove it"
         raise LocalProtocolError(reason)
-    with part.open("ab") as held:
-        lock_download(held.fileno(), part)
+    with lock_download(part):
+        part.touch()
         try:
             _require_disk_space(link, part)
             file = File(link, PathStore(part, is_final=False), PART_BYTES)
@@ -100,9 +100,9 @@ def open_part_file(link: Ed2kLink, folder: Path) -> Iterator[File]:
             if part.exists() and not part.stat().st_size:
                 part.unlink()
             raise
-    if file.is_complete:
-        _require_unused(target)
-        part.rename(target)
+        if file.is_complete:
+            _require_unused(target)
+            part.rename(target)
 
 
 def _require_disk_space(link: Ed2kLink, part: Path) -> None:

@@ -11,7 +11,7 @@ from pathlib import Path
 from urllib.parse import unquote
 
 from p2pkit.core import LocalProtocolError, brief
-from p2pkit.observe.inputs.tables import decoded
+from p2pkit.core._files import decode_text, normalize_newlines
 from p2pkit.protocols.http import Request, Response
 from p2pkit.systems.streaming.protocol import Stream, hls
 from p2pkit.systems.streaming.protocol import messages as m
@@ -203,7 +203,11 @@ class Camera:
             if len(self._parsed) > 24:  # enough for one folder's playlists
                 self._parsed.clear()
             try:
-                self._parsed[file] = data, hls.parse(decoded(data) or os.fsdecode(data))
+                text = normalize_newlines(decode_text(data))
+                self._parsed[file] = data, hls.parse(text)
+            except UnicodeDecodeError as error:
+                reason = "it is not a playlist in UTF-8: save it as UTF-8"
+                raise SourceError(file, reason) from error
             except LocalProtocolError as error:
                 raise SourceError(file, str(error)) from error
         return self._parsed[file][1]

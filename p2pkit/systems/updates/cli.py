@@ -11,6 +11,7 @@ from typing import Any
 from p2pkit.cli.guard import warn
 from p2pkit.cli.node import NodePlan, Service
 from p2pkit.core import Address, LocalProtocolError
+from p2pkit.core._files import replace_file
 from p2pkit.core.libraries import public_key
 from p2pkit.net.node import NetNode
 from p2pkit.systems.updates.protocol import Updates
@@ -18,7 +19,6 @@ from p2pkit.systems.updates.service import (
     DiskStore,
     Mirror,
     PackageScanner,
-    write_private,
 )
 from p2pkit.systems.web import start_server
 
@@ -98,7 +98,7 @@ async def _rescan_loop(
 
 def _load_secret(path: Path) -> bytes:
     if not path.exists():
-        write_private(path, secrets.token_bytes(32))
+        _write_state(path, secrets.token_bytes(32))
     if len(secret := path.read_bytes()) != 32:
         reason = f"{path} is no secret of 32 bytes: put it back, or use another --state"
         raise LocalProtocolError(reason)
@@ -112,4 +112,8 @@ def _persist_release(node: Updates, path: Path) -> None:
         except LocalProtocolError as error:
             reason = f"{path}: {error}"
             raise LocalProtocolError(reason) from error
-    node.spreading.on_version = lambda: write_private(path, node.save())
+    node.spreading.on_version = lambda: _write_state(path, node.save())
+
+
+def _write_state(path: Path, data: bytes) -> None:
+    replace_file(path, data, private=True, durable=True)

@@ -139,16 +139,6 @@ def _requires_python(path: Path) -> str:
     return ""
 
 
-def write_private(path: Path, data: bytes) -> None:
-    """Write a file atomically, accessible only to its owner."""
-    part = path.with_suffix(".part")
-    with open(part, "wb", opener=partial(os.open, mode=0o600)) as file:
-        file.write(data)
-        file.flush()
-        os.fsync(file.fileno())
-    part.replace(path)
-
-
 class Mirror:
     """Serves a pip index under ``/simple/`` and a flat apt repository."""
 

@@ -11,6 +11,8 @@ from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
+from p2pkit.core._files import replace_file
+
 FOLDER_ENV_VAR = "P2PKIT_STILLS"
 """The environment variable that names the folder; `p2pkit lab` sets it."""
 
@@ -44,11 +46,9 @@ class StillSaver:
         """Save a still now, if a Jupyter server is there to read it."""
         if self._file is not None and self._file.parent.is_dir():
             self._count = 0
-            # Replace the file atomically, so that a reader never sees a partial one.
-            partial = self._file.with_suffix(".part")
-            partial.write_text(self._draw(), "utf-8")
+            still = self._draw().encode()
             with suppress(PermissionError):  # on Windows, while the server reads it
-                partial.replace(self._file)
+                replace_file(self._file, still)
 
 
 def log_work(notebook: Path, *new: str) -> list[str]:

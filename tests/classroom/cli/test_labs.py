@@ -173,7 +173,7 @@ def test_releases_only_the_named_labs(tmp_path: Path) -> None:
         ),
         ("\n", "lists no student"),
         ("id\n", "lists no student"),
-        ("id\nj\xf6rg\n", "row 2: 'j"),
+        ("id\nj\xf6rg\n", "is not UTF-8"),
     ],
 )
 def test_roster_that_names_no_ids_releases_nothing(

@@ -43,7 +43,7 @@ def course(tmp_path):
 @pytest.mark.parametrize("newline", ["\n", "\r\n", "\r"])
 @pytest.mark.parametrize(
     ("encoding", "mark"),
-    [("utf-8", ""), ("utf-8", "\ufeff"), ("utf-16-be", "\ufeff"), ("cp1252", "")],
+    [("utf-8", ""), ("utf-8", "\ufeff"), ("utf-16", ""), ("utf-16-be", "")],
 )
 def test_a_table_keeps_its_form_and_its_other_lines(course, encoding, mark, newline):
     def saved(text):
@@ -82,7 +82,7 @@ def test_a_comment_of_several_lines_stays_unless_it_is_edited(course):
 
 @pytest.mark.parametrize(
     ("last_cell", "comment", "message"),
-    [("schön", "\u03b1", "which has no"), ('"open', "", "check its quotes")],
+    [("schön", "\u03b1", "is not UTF-8"), ('"open', "", "check its quotes")],
 )
 def test_refuses_a_row_that_would_be_misread(course, last_cell, comment, message):
     path = course.root / "o.csv"

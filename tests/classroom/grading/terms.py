@@ -52,7 +52,7 @@ class Term:
                 continue
             self.runs += 1
             work, data = task.submission, task.submission.path.read_bytes()
-            points = json.loads(data)["metadata"]["points"]
+            points = json.loads(data.decode(errors="replace"))["metadata"]["points"]
             result = Result(
                 work.student, work.slug, notebooks.digest(data), 100, points
             )

@@ -795,3 +795,16 @@ def test_ignores_macos_metadata_in_a_copied_ledger(course: Term) -> None:
         path.with_name(f"._{path.name}").write_bytes(b"\0\5\26\7")
     assert "._" not in course.grade()
     assert course.points() == {"ada": 80}
+
+
+@pytest.mark.parametrize("options", [(), ("--fresh",)])
+def test_a_stored_notebook_in_a_code_page_keeps_its_grade(term, options):
+    path = term.folder / f"mail/ada/{LABS[0]}.ipynb"
+    path.parent.mkdir(parents=True)
+    path.write_bytes(notebook(80, "SALT").replace("SALT", "Zoë").encode("cp1252"))
+    term.grade("mail")  # the fake grader accepts it, as that of 1.2.4 did
+    term.write(f"labs/source/{LABS[0]}/{LABS[0]}.ipynb", notebook(100, "changed"))
+
+    term.grade("mail", *options)
+
+    assert (term.points(), term.runs) == ({"ada": 80}, 1)

@@ -31,11 +31,9 @@ def read(folder: Path, data: str | bytes, column: str = "") -> list[str]:
         "utf-16-le",
         "utf-16-be",
         "utf-32",
-        "cp1252",
-        "cp850",
     ],
 )
-def test_reads_a_roster_in_any_encoding(tmp_path: Path, encoding: str) -> None:
+def test_reads_a_roster_in_any_unicode_encoding(tmp_path: Path, encoding: str) -> None:
     assert read(tmp_path, TABLE.encode(encoding)) == IDS
 
 
@@ -93,19 +91,22 @@ def test_the_column_with_the_ids_is_found_by_its_heading(
         ("cp1254", "Ayşe Çelik, Oğuz Şahin"),
         ("cp850", "Zoë Müller, René Weiß"),
         ("mac_roman", "Zoë Müller, René Weiß"),
+        ("gbk", "王伟, 李娜"),
     ],
 )
-def test_decodes_names_in_legacy_code_pages(
+def test_refuses_a_code_page_and_reads_the_names_once_they_are_unicode(
     tmp_path: Path, encoding: str, names: str
 ) -> None:
     rows = [f"{name};s{n}\n" for n, name in enumerate(names.split(", "))]
     path = tmp_path / "class.csv"
-    path.write_bytes("".join(["Name;id\n", *rows]).encode(encoding))
+    text = "".join(["Name;id\n", *rows])
+    path.write_bytes(text.encode(encoding))
+    with pytest.raises(LabError, match=r'class\.csv is not .* "CSV UTF-8" or \.xlsx'):
+        roster_in(path)
 
-    roster = roster_in(path)
+    path.write_bytes(text.encode("utf-8-sig"))
 
-    assert ", ".join(one.row[0] for one in roster.students) == names
-    assert f"was read as {encoding}" in roster.notes[0]
+    assert ", ".join(student.row[0] for student in roster_in(path).students) == names
 
 
 def test_email_with_an_apostrophe_is_a_valid_id(tmp_path: Path) -> None:

@@ -1,9 +1,9 @@
 """`get` says "complete" only over the torrent's content, and changes no other file."""
 
+import errno
 import json
 import os
 import subprocess
-import sys
 from pathlib import Path
 
 import pytest
@@ -167,7 +167,6 @@ def test_warns_of_a_leftover_file_and_keeps_it(p2pkit, share, into):
     assert read(into) == FOLDER | {"notes/sub/old": b"old"}
 
 
-@pytest.mark.skipif(sys.platform == "win32", reason="it has no flock")
 def test_refuses_a_second_download_to_one_name(p2pkit, share, into):
     slow = share({"notes": b"1" * 5_000_000}, "--set", "max_upload=20000")
     other = share({"notes": b"2" * 5_000_000})
@@ -185,7 +184,6 @@ def test_refuses_a_second_download_to_one_name(p2pkit, share, into):
     assert b"2" not in read(into).get(PART, b"")
 
 
-@pytest.mark.skipif(sys.platform == "win32", reason="it has no flock")
 def test_a_refused_download_leaves_the_lock_in_force(tmp_path):
     store = FileStore([File((), 4)], tmp_path / PART, is_part=True)
 
@@ -204,14 +202,16 @@ def test_a_file_of_the_user_with_the_name_of_the_lock_is_kept(tmp_path):
     assert read(tmp_path) == {"notes.p2pkit-lock": b"mine"}
 
 
-def test_a_file_system_without_locks_allows_a_download(tmp_path, monkeypatch):
+def test_a_file_system_without_locks_allows_one_download(tmp_path, monkeypatch):
     def flock(*_):
-        raise OSError("No locks available")
+        raise OSError(errno.ENOLCK, "No locks available")
 
     monkeypatch.setattr(pytest.importorskip("fcntl"), "flock", flock)
     store = FileStore([File((), 4)], tmp_path / PART, is_part=True)
 
     with store, locked(store):
         store.write(0, b"text")
+        with pytest.raises(LocalProtocolError, match="another process"), locked(store):
+            pass
 
     assert read(tmp_path) == {PART: b"text"}

@@ -1,9 +1,8 @@
 """Checks of a download's place on disk, for faults that no piece's hash shows."""
 
 import os
-import sys
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, nullcontext
 from pathlib import Path
 
 from p2pkit.systems._locks import lock_download
@@ -11,20 +10,9 @@ from p2pkit.systems.bittorrent.protocol import File
 from p2pkit.systems.bittorrent.service.torrents import FileStore
 
 
-@contextmanager
-def locked(store: FileStore) -> Iterator[None]:
-    """Keep other processes from a partial download, where the system has locks."""
-    if not store.is_part or sys.platform == "win32":  # it cannot delete an open file
-        yield
-        return
-    lock = store.root.with_suffix(".p2pkit-lock")  # the download may not exist yet
-    with lock.open("ab") as held:
-        lock_download(held.fileno(), store.root)
-        try:
-            yield
-        finally:
-            if not held.tell():  # one with content is a user's file
-                lock.unlink(missing_ok=True)
+def locked(store: FileStore) -> AbstractContextManager[None]:
+    """Keep other processes from a download, if it is partial."""
+    return lock_download(store.root) if store.is_part else nullcontext()
 
 
 def find_conflict(store: FileStore) -> Path | None:
