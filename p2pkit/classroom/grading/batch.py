@@ -42,6 +42,11 @@ INTERRUPTED = 130
 TIMEOUT_S = 2400.0
 """Real time after which a grade is withheld; the limits of checks give a grade."""
 
+NOT_UNICODE = (
+    "it is not a notebook in UTF-8: save it in Jupyter, or as UTF-8 in a text editor, "
+    "and submit it again"
+)
+
 
 class Task(msgspec.Struct, frozen=True):
     """A submission to grade, with everything needed to grade it."""
@@ -212,8 +217,8 @@ class Batch:
             data = notebooks.content(submission.path)
         except Unreadable as error:
             return Outcome(submission, _refusal(task, b"", str(error)))
-        if record := _unrepeatable_record(task, data):
-            return Outcome(submission, record, was_kept=True)
+        if not notebooks.is_unicode(data) and not _has_stored_grade(task, data):
+            return Outcome(submission, _refusal(task, data, NOT_UNICODE))
         key = task.key(data)
         record = None if self.fresh else Store(task.store).get(submission, key)
         is_this_file = record and record.result.content == notebooks.digest(data)
@@ -274,14 +279,12 @@ class Batch:
         return Outcome(submission, record or _refusal(task, data, why), took_s)
 
 
-def _unrepeatable_record(task: Task, data: bytes) -> Record | None:
-    """Return the stored grade of a file in a code page, which the grader refuses."""
-    if notebooks.is_unicode(data):
-        return None
+def _has_stored_grade(task: Task, data: bytes) -> bool:
+    """Return whether this file has been graded before, under any rules."""
     record = Store(task.store).latest(task.submission)
     if record is None or record.result.refused:
-        return None
-    return record if record.result.content == notebooks.digest(data) else None
+        return False
+    return record.result.content == notebooks.digest(data)
 
 
 def _refusal(task: Task, data: bytes, why: str) -> Record:

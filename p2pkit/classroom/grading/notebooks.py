@@ -112,12 +112,11 @@ def digest(data: bytes) -> str:
 def notebook(data: bytes) -> Any:
     """Parse bytes into a notebook in the current format, without outputs.
 
-    Raises `Unreadable` if they are not a valid notebook. Bytes that are not Unicode
-    become U+FFFD, so that the teacher can read what a ledger holds; it is not graded.
+    Raises `Unreadable` if they are not a valid notebook.
     """
     try:
         _limit_containers(data)
-        raw = json.loads(decode_text(data, "replace"))
+        raw = json.loads(_text(data))
         _require_shape(raw)
         _limit_cells(_cells_of(raw))
         _strip_outputs(raw)
@@ -186,6 +185,14 @@ def _limit_depth(value: Any, most: int) -> None:
         children = value.values() if type(value) is dict else value
         for child in children:
             _limit_depth(child, most - 1)
+
+
+def _text(data: bytes) -> str:
+    """Decode a notebook, or read a ledger's file in a code page as when it was graded.
+
+    A batch refuses every other file that is not Unicode.
+    """
+    return decode_text(data) if is_unicode(data) else data.decode("cp1252", "replace")
 
 
 def is_unicode(data: bytes) -> bool:

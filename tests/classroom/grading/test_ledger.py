@@ -14,7 +14,7 @@ from pathlib import Path
 import openpyxl
 import pytest
 
-from p2pkit.classroom.grading import ledger
+from p2pkit.classroom.grading import ledger, notebooks
 from p2pkit.classroom.grading.attempts import Attempt, Sighting, ignored_ids
 from p2pkit.classroom.grading.batch import Batch
 from p2pkit.classroom.grading.notebooks import digest
@@ -797,14 +797,28 @@ def test_ignores_macos_metadata_in_a_copied_ledger(course: Term) -> None:
     assert course.points() == {"ada": 80}
 
 
-@pytest.mark.parametrize("options", [(), ("--fresh",)])
-def test_a_stored_notebook_in_a_code_page_keeps_its_grade(term, options):
+def submit_in_a_code_page(term):
     path = term.folder / f"mail/ada/{LABS[0]}.ipynb"
     path.parent.mkdir(parents=True)
     path.write_bytes(notebook(80, "SALT").replace("SALT", "Zoë").encode("cp1252"))
-    term.grade("mail")  # the fake grader accepts it, as that of 1.2.4 did
-    term.write(f"labs/source/{LABS[0]}/{LABS[0]}.ipynb", notebook(100, "changed"))
+    return path
 
-    term.grade("mail", *options)
 
-    assert (term.points(), term.runs) == ({"ada": 80}, 1)
+def test_a_new_notebook_in_a_code_page_is_refused(term):
+    submit_in_a_code_page(term)
+
+    for _ in range(2):  # the second time, the ledger holds it
+        assert "not a notebook in UTF-8" in term.grade("mail", status=1)
+        assert (term.points(), term.runs) == ({"ada": None}, 0)
+
+
+def test_a_graded_notebook_in_a_code_page_is_graded_again_as_it_was_read(term):
+    path = submit_in_a_code_page(term)
+    with pytest.MonkeyPatch.context() as patch:  # 1.2.4 accepted it
+        patch.setattr(notebooks, "is_unicode", lambda _: True)
+        term.grade("mail")
+
+    term.grade("mail", "--fresh")
+
+    assert (term.points(), term.runs) == ({"ada": 80}, 2)
+    assert notebooks.notebook(path.read_bytes()).metadata.salt == "Zoë"

@@ -109,7 +109,7 @@ CHEATS: list[Cheat] = [
     refused("many cells that are none", many_invalid_cells(), "cells, and"),
     refused("future format", future_format(), "not a valid notebook"),
     refused("another lab", empty_notebook(), "not a notebook of lab1"),
-    refused("a code page", in_a_code_page(), "is not UTF-8"),
+    Cheat("a code page", in_a_code_page(), HONEST, "is not UTF-8", tuple(HONEST)),
     Cheat("old format", old_format(), HONEST, "1.2", tuple(HONEST)),
     Cheat("without ids", without_ids(), HONEST, "1.2", tuple(HONEST)),
     Cheat("same ids", same_ids(), HONEST, "1.2", tuple(HONEST)),
