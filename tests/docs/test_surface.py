@@ -1,4 +1,4 @@
-"""The public API stays backward compatible: all names and all ways to call them."""
+"""The names that the manual teaches keep working, with the ways to call them."""
 
 from __future__ import annotations
 

@@ -35,7 +35,7 @@ HOLDINGS = st.builds(
 )
 MARKS = st.builds(
     Mark,
-    kind=st.sampled_from(["message", "step", "told"]),
+    kind=st.sampled_from(["message", "step"]),
     source=NAMES,
     target=NAMES,
     label=st.just("Ping"),

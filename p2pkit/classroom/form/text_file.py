@@ -54,5 +54,5 @@ class TextFile:
         return self.path.read_bytes() if self.path.exists() else b""
 
     def _encoded(self, text: str) -> bytes:
-        """Return a text in the file's encoding, with any byte-order mark."""
+        """Return a text in the file's form of Unicode, with any byte-order mark."""
         return text.encode(json.detect_encoding(self._data))

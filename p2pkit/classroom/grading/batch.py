@@ -46,6 +46,7 @@ NOT_UNICODE = (
     "it is not a notebook in UTF-8: save it in Jupyter, or as UTF-8 in a text editor, "
     "and submit it again"
 )
+"""Ledgers store this text, and `_was_accepted` recognizes it."""
 
 
 class Task(msgspec.Struct, frozen=True):
@@ -217,7 +218,7 @@ class Batch:
             data = notebooks.content(submission.path)
         except Unreadable as error:
             return Outcome(submission, _refusal(task, b"", str(error)))
-        if not notebooks.is_unicode(data) and not _has_stored_grade(task, data):
+        if not notebooks.is_unicode(data) and not _was_accepted(task):
             return Outcome(submission, _refusal(task, data, NOT_UNICODE))
         key = task.key(data)
         record = None if self.fresh else Store(task.store).get(submission, key)
@@ -279,12 +280,10 @@ class Batch:
         return Outcome(submission, record or _refusal(task, data, why), took_s)
 
 
-def _has_stored_grade(task: Task, data: bytes) -> bool:
-    """Return whether this file has been graded before, under any rules."""
+def _was_accepted(task: Task) -> bool:
+    """Return whether a file in a code page has a result from before their refusal."""
     record = Store(task.store).latest(task.submission)
-    if record is None or record.result.refused:
-        return False
-    return record.result.content == notebooks.digest(data)
+    return record is not None and record.result.refused != NOT_UNICODE
 
 
 def _refusal(task: Task, data: bytes, why: str) -> Record:

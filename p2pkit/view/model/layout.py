@@ -391,7 +391,7 @@ LAYOUTS: dict[str, Callable[[Overlay], Positions]] = {
     "force": force,
 }
 
-LAYOUT_ALIASES = {"ring": "id-circle", "spring": "force"}
+LAYOUT_ALIASES = {"ring": "id-circle"}
 """Alternative names of layouts."""
 
 

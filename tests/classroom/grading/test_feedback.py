@@ -174,3 +174,13 @@ def test_summary_names_the_skipped_checks_once() -> None:
         "Check 2.1: 0 of 10 (Pinger is not written yet).",
         "Not run, since an earlier check earned nothing: 2.2, 2.3.",
     ]
+
+
+def test_a_stored_doubt_that_withheld_a_grade_is_not_shown_to_the_student() -> None:
+    doubt = "check 1.1 (checks.py, line 6) passes any list"
+    result = Result("ada", "lab0_wire", "", 100, refused=doubt, doubts={"1.1": doubt})
+
+    text = " ".join(summary(Grade(Entry(Record("", result)), result)))
+
+    assert "withheld" in text
+    assert "checks.py" not in text

@@ -129,7 +129,7 @@ def test_nodes_are_colored_by_state_degree_or_numbers(overlay):
 
 def test_layouts_place_every_node(overlay):
     assert circle(overlay)["n00"] == on_circle(0.0) == (0.0, -1.0)
-    for layout in (None, "circle", "id-circle", "spring"):
+    for layout in (None, "circle", "id-circle", "force"):
         assert set(places(overlay, layout)) == set(overlay)
     with pytest.raises(LocalProtocolError, match="there are circle"):
         places(overlay, "square")
