@@ -14,6 +14,8 @@ from p2pkit.cli.node import NodePlan
 from p2pkit.core import Crashed
 from p2pkit.net import Network
 
+SYSTEMS = {"stream": "streaming", "updates": "updates"}  # by protocol
+
 
 def needs(program):
     return pytest.mark.skipif(not shutil.which(program), reason=f"{program} is missing")
@@ -35,7 +37,8 @@ class Fleet:
     async def add(self, *settings, **options):
         """Start a node that joins via the first node; return it and its JSON line."""
         plan = NodePlan.of(self.protocol, None, None, settings, None, False)
-        service = import_module(f"p2pkit.cli.{self.protocol}").prepare(plan, **options)
+        cli = import_module(f"p2pkit.systems.{SYSTEMS[self.protocol]}.cli")
+        service = cli.prepare(plan, **options)
         name, kind = f"n{len(self.nodes):02}", plan.protocol_class
         node = self.network.add(name, kind, plan.listen, config=plan.config)
         joined = node.protocol.bootstrap([one.me.address for one in self.nodes[:1]])
