@@ -17,6 +17,7 @@ from zlib import crc32
 import msgspec
 
 from p2pkit.core import ClusterError, Contact, Counters, Edge, Event, Record
+from p2pkit.core._files import replace_file
 from p2pkit.core.complete_graph import Members, Others
 from p2pkit.core.driver import infrequent_gc
 from p2pkit.core.trace import Trace, kept
@@ -279,8 +280,8 @@ def save_final_state(
     if snapshot and shared:
         snapshot = with_edges(snapshot, dict.fromkeys(chain(*shared.values()), ()))
     end = dump((snapshot, tuple(calls), getattr(calls, "incomplete", "")))
-    (folder / "end.msgpack").write_bytes(end)
-    (folder / "trace.msgpack").write_bytes(records)
+    replace_file(folder / "end.msgpack", end)
+    replace_file(folder / "trace.msgpack", records)
     facts: dict[str, Any] = {"crc32": [crc32(records), crc32(end)]}
     if shared:
         facts["linked_to_all"] = shared

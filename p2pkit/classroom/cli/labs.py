@@ -23,6 +23,7 @@ from p2pkit.classroom.cli.course import (
     settings_of,
 )
 from p2pkit.cli.guard import fail, guarded, say, warn
+from p2pkit.core._files import replace_file
 
 if TYPE_CHECKING:
     from p2pkit.classroom.lab_files import Course
@@ -157,7 +158,7 @@ def release(
     say(f"{pluralize(len(students), 'student')} in {target}")
     if archive:
         sheet = group.sheets.get(chosen[0], group.roster)
-        archive.write_bytes(handout_zip(target, chosen, sheet))
+        replace_file(archive, handout_zip(target, chosen, sheet))
         say(f"wrote {archive}")
 
 
@@ -193,7 +194,6 @@ def similar(
     from p2pkit.classroom.grading.comparison import compare
     from p2pkit.classroom.lab_files import released
     from p2pkit.classroom.labs.wording import pluralize
-    from p2pkit.core._files import replace_file
 
     settings = settings_of(
         settings_file, course=course, out=out, roster=roster, column=column, names=names

@@ -7,6 +7,7 @@ from typing import Any, NamedTuple
 import msgspec
 
 from p2pkit.core import Codec
+from p2pkit.core._files import replace_file
 from p2pkit.harness.maelstrom.network import MAX_LAG_S
 from p2pkit.harness.reports import evidence
 from p2pkit.harness.trials.results import Played
@@ -143,11 +144,11 @@ class Result(NamedTuple):
         played = self.played
         folder = self.folder
         text = msgspec.json.format(msgspec.json.encode(self.statistics()))
-        (folder / "results.json").write_bytes(text + b"\n")
+        replace_file(folder / "results.json", text + b"\n")
         events = [(step.at_s, str(step)) for step in played.case.steps]
         events += [(call.began_s, str(call)) for call in played.history]
         lines = "".join(f"{line}\n" for _, line in sorted(events))
-        (folder / "history.txt").write_text(lines, encoding="utf-8")
+        replace_file(folder / "history.txt", lines.encode())
         sections = [("Measurements", "\n".join(self.measurements()))]
         evidence.write(played, folder / "report.html", command, codec, sections)
 

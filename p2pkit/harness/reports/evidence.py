@@ -21,6 +21,7 @@ from typing import Any, NamedTuple
 
 from p2pkit.cluster.processes.pickling import pack, unpack
 from p2pkit.core import Codec, LabError, Protocol
+from p2pkit.core._files import replace_file
 from p2pkit.core.canonical import canonical
 from p2pkit.core.errors import os_errors_as
 from p2pkit.core.trace import kept
@@ -83,7 +84,7 @@ def save(trial: Trial, played: Played, path: Path, command: str) -> None:
     more.append(f"{BEGIN}{escape(played.case.text())}{END}")
     more.append(origin_html(played))
     html = render_page(Timeline(played, trial.protocol.codec), more)
-    Path(path).write_text(html, encoding="utf-8")
+    replace_file(Path(path), html.encode())
 
 
 def write(
@@ -101,7 +102,7 @@ def write(
         section(*titled_text)
         for titled_text in (*sections, ("To run this test again", command))
     ]
-    Path(path).write_text(render_page(Timeline(played, codec), more), encoding="utf-8")
+    replace_file(Path(path), render_page(Timeline(played, codec), more).encode())
 
 
 def _is_complete(overlay: Snapshot) -> bool:

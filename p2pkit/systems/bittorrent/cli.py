@@ -28,6 +28,7 @@ from p2pkit.cli.node import (
     run_loop,
 )
 from p2pkit.core import Address, LocalProtocolError, Operation, P2PError, parse_address
+from p2pkit.core._files import replace_file
 from p2pkit.net import Network
 from p2pkit.net.node import NetNode, stream_socket
 from p2pkit.systems.bittorrent.protocol import (
@@ -134,7 +135,7 @@ def _write_torrent(path: Path, metainfo: Metainfo) -> str:
         if made_by != b"p2pkit":
             reason = f"{beside} is there and not of p2pkit: move it, or share a copy"
             raise LocalProtocolError(reason)
-    beside.write_bytes(torrent)
+    replace_file(beside, torrent)
     return str(beside)
 
 

@@ -11,6 +11,7 @@ from typing import Any, Self
 
 from p2pkit.cluster import Cluster
 from p2pkit.core import LocalProtocolError
+from p2pkit.core._files import replace_file
 from p2pkit.core._guests import refuse_guest
 from p2pkit.core.errors import close_on_error
 from p2pkit.protocols.registry import require_protocol
@@ -191,7 +192,7 @@ class CodeView(LiveView):
                 f"{path.name} should end in .html: a view of code is saved as a page"
             )
             raise LocalProtocolError(reason)
-        path.write_text(recording.page_of(self._code.hello(live=False)), "utf-8")
+        replace_file(path, recording.page_of(self._code.hello(live=False)).encode())
         return path
 
     def close(self) -> None:

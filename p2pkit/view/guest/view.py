@@ -9,6 +9,7 @@ from typing import Any, NamedTuple, NoReturn
 
 from p2pkit.cluster.room.guest import Guest
 from p2pkit.core import LocalProtocolError
+from p2pkit.core._files import replace_file
 from p2pkit.core.errors import close_on_error
 from p2pkit.view.frontends.live_view import CellOutput, LiveView
 from p2pkit.view.frontends.server import Page
@@ -72,7 +73,7 @@ class GuestView(LiveView):
             )
             raise LocalProtocolError(reason)
         self._own.update()
-        path.write_text(recording.page_of(self._own.hello(live=False)), "utf-8")
+        replace_file(path, recording.page_of(self._own.hello(live=False)).encode())
         return path
 
     def play(self, *_: Any, **__: Any) -> NoReturn:

@@ -10,6 +10,7 @@ from typing import Any
 from pyvis.network import Network
 
 from p2pkit.core import LocalProtocolError
+from p2pkit.core._files import replace_file
 from p2pkit.view.model.picture import Swatch
 from p2pkit.view.render.network import ROUTE_PREFIX, link_id, thinned
 from p2pkit.view.render.svg import legend_symbol
@@ -88,6 +89,6 @@ class OfflineNetwork(Network):  # type: ignore[misc]
         """Write the page to the file `name`."""
         # pyvis writes in the locale's encoding, which fails on Windows.
         path = Path(name)
-        path.write_text(self.generate_html(path.name, local, notebook), "utf-8")
+        replace_file(path, self.generate_html(path.name, local, notebook).encode())
         if open_browser:
             webbrowser.open(path.resolve().as_uri())

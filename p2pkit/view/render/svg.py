@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from p2pkit.core import LocalProtocolError
+from p2pkit.core._files import replace_file
 from p2pkit.core.libraries import load
 from p2pkit.view.model.layout import Position, angle_in_turns, spread_on_circle
 from p2pkit.view.model.links import link_opacity
@@ -847,10 +848,10 @@ class Drawn:
         """
         require_suffix(path := Path(path))
         if path.suffix == ".png":
-            path.write_bytes(svg_to_png(self.svg()))
+            replace_file(path, svg_to_png(self.svg()))
         else:
             text = self.html() if path.suffix == ".html" else self.svg()
-            path.write_text(text, encoding="utf-8")
+            replace_file(path, text.encode())
         return path
 
 

@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from p2pkit.core._files import replace_file
 from p2pkit.observe.frames import Frame
 from p2pkit.view.browser import csp_header, page
 from p2pkit.view.sessions import panels
@@ -95,7 +96,7 @@ class Recorder:
         self.path = folder / f"{secrets.token_hex(6)}.html"
         self.session = session
         self._initial = session.hello(live=False) | _node_tables(session)
-        self.path.write_text(page_of(self._initial), "utf-8")
+        replace_file(self.path, page_of(self._initial).encode())
         session.subscribe(self)
         session.start()
         atexit.register(self.close)
@@ -130,4 +131,4 @@ class Recorder:
         if len(frames) > 1:
             hello["settings"] = hello["settings"] | {"at_s": frames[0].at_s}
         hello |= _message_contents(self.session, frames)
-        self.path.write_text(page_of(hello), "utf-8")
+        replace_file(self.path, page_of(hello).encode())
