@@ -2,9 +2,10 @@
 
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import replace
+from itertools import count
 from typing import Any
 
-from p2pkit.core import Heard, RequestTimeout, short
+from p2pkit.core import Finished, Heard, RequestTimeout, short
 from p2pkit.core.description import (
     SAMPLE_WORDS,
     Actor,
@@ -25,7 +26,7 @@ def await_spread(
     reached: Callable[[], Collection[str]],
     among: Sequence[Actor] | None = None,
 ) -> Script:
-    """Wait until a message has reached all running nodes; return a summary.
+    """Wait until a message has reached all running nodes; return a last clause on it.
 
     `reached` returns the names of the nodes reached; `among` limits those awaited. The
     script fails with the number missing after `SPREAD_TIMEOUT_S`.
@@ -44,7 +45,7 @@ def await_spread(
             f"within {SPREAD_TIMEOUT_S:g} s"
         )
         raise RequestTimeout(reason) from None
-    return f"{what} reached all {sum(node.is_alive for node in nodes)} nodes"
+    return f"it reached all {sum(node.is_alive for node in nodes)} nodes"
 
 
 def receivers(stage: Stage, what: bytes, kind: type[Heard] = Heard) -> set[str]:
@@ -57,14 +58,20 @@ def broadcast(node: Actor, text: str = "hello") -> Script:
     stage = node.stage
     number = yield node.broadcast(text.encode())
     reach = yield from await_spread(stage, repr(text), lambda: receivers(stage, number))
-    return f"{node} broadcast a message: {reach}."
+    return f"{node} broadcast {text!r}; {reach}."
 
 
-def publish_rumor(node: Actor, text: str, rumor: bytes) -> Script:
-    """Start the rumor with this text and id; wait until no node spreads it."""
+def publish_rumor(node: Actor, typed: str, id_of: Callable[[bytes], bytes]) -> Script:
+    """Start a new rumor, and wait until no node spreads it.
+
+    A text that some node knows would be no news, so it gets a number.
+    """
     stage = node.stage
-    if (yield node.knows(rumor)):
-        return f"{node} already knows {text!r}, so it starts no rumor."
+    for number in count(1):
+        text = typed if number == 1 else f"{typed} {number}"
+        rumor = id_of(text.encode())
+        if not any((yield [peer.knows(rumor) for peer in stage.alive])):
+            break
     yield node.publish(text.encode())
 
     def is_over() -> Script:
@@ -74,7 +81,9 @@ def publish_rumor(node: Actor, text: str, rumor: bytes) -> Script:
     yield from stage.until(is_over, f"the rumor {text!r} to die out", 60)
     knows = yield [peer.knows(rumor) for peer in stage.alive]
     expect(sum(knows) > 1, f"the rumor {text!r} reached no other node")
-    return f"{node} started {text!r}; it reached {sum(knows)} of {len(knows)} nodes."
+    why = "" if text == typed else f", since {typed!r} is no news"
+    reach = f"it reached {sum(knows)} of {len(knows)} nodes"
+    return f"{node} started {text!r}{why}; {reach}."
 
 
 def put(node: Actor, value: str = "hello") -> Script:
@@ -156,7 +165,16 @@ def describe_hits(
     """Return a search's outcome; `label` says so if it did not wait for all hits."""
     owners = ", ".join(sorted({node.stage.name_of(hit.address) for hit in hits}))
     outcome = f"{label} from {owners}" if hits else "hits from no node"
-    return f"{node} searched for {words!r}: {outcome}."
+    return f"{node} searched for {words!r}: {outcome}{_first_hit(node, label)}."
+
+
+def _first_hit(node: Actor, label: str) -> str:
+    """Return when the first hit came, if the search went on to wait for all."""
+    ended = [done for name, done in node.stage.events(Finished) if name == node.name]
+    if label == FIRST_HIT or len(ended) != 1 or not ended[0].steps:
+        return ""
+    first_s = min(step.ended_s for step in ended[0].steps) - ended[0].began_s
+    return f", the first after {1000 * first_s:,.0f} ms"
 
 
 def share_songs(nodes: Sequence[Actor]) -> Script:

@@ -19,6 +19,7 @@ from msgspec import NODEFAULT, Struct
 from msgspec.structs import fields
 
 from p2pkit.cluster.control.journal import record_calls
+from p2pkit.cluster.control.operations import FollowedOperation
 from p2pkit.cluster.telemetry.tables import with_names
 from p2pkit.core import (
     Address,
@@ -91,11 +92,12 @@ class Director:
         self.outcomes: deque[Outcome] = deque(maxlen=MAX_OUTCOMES)
         self.listeners: list[Callable[[Outcome], object]] = []
         self._follower_lock = threading.Lock()
-        self._follower: Follower | None = None
+        self._followers: dict[FollowedOperation, Follower] = {}
         self._silent: SilentCall | None = None
         self._guide_options: Mapping[str, Any] = {}  # of the guide that has run
         listing = listing_of(kind)
         self.is_guide_confirmed = listing is None or kind is listing.protocol_class
+        self._forms: dict[str, dict[str, Any]] = {}
         self._memory: dict[str, Any] = {}
         self._started = {"action": 0, "setup": 0, "workload": 0}
         self._completed = self._failed = self._in_progress = 0
@@ -105,11 +107,27 @@ class Director:
         """The latest action, or call that sent messages, of a watched cluster."""
         if (operation := self._run.watching.operations.latest()) is None:
             return None
+        return self._follower_of(operation)
+
+    def earlier_followers(self) -> list[Follower]:
+        """Return those of the operations that a later one has replaced, in order."""
+        return list(
+            map(self._follower_of, self._run.watching.operations.replaced.copy())
+        )
+
+    def _follower_of(self, operation: FollowedOperation) -> Follower:
         with self._follower_lock:
-            # Later operations have lower causes.
-            if not self._follower or operation.cause < self._follower.operation.cause:
-                self._follower = Follower(self._run, operation)
-            return self._follower
+            if operation not in self._followers:
+                kept = self._run.watching.operations.replaced.copy()
+                # Later operations have lower causes.
+                oldest = kept[0].cause if kept else 0
+                self._followers = {
+                    earlier: follower
+                    for earlier, follower in self._followers.items()
+                    if earlier.cause <= oldest
+                }
+                self._followers[operation] = Follower(self._run, operation)
+            return self._followers[operation]
 
     def latest_report(self) -> Report | None:
         """Return the `follower`'s report for a still, which also ends a loop."""
@@ -203,8 +221,25 @@ class Director:
         with self._run.carrier.lock:
             stage = self._stage("action")
             script = bind(stage[index], values or {})
-            name = stage[index].name if self.is_at_node(action) else ""
-            return self._run_script("action", action, stage, script, name)
+            if self.is_at_node(action):
+                name = stage[index].name
+                return self._run_script("action", action, stage, script, name)
+            begun = self._run_script("action", action, stage, script)
+            begun.add_done_callback(partial(self._keep_form, dict(values or {})))
+            return begun
+
+    def forms(self) -> dict[str, dict[str, Any]]:
+        """Return, for each action of the whole cluster, the `values` last accepted.
+
+        `runs` counts refused ones too, after which a form shows those values again.
+        """
+        return dict(self._forms)
+
+    def _keep_form(self, values: dict[str, Any], ended: Future[Outcome]) -> None:
+        outcome = ended.result()
+        form = self._forms.get(outcome.name, {"values": {}, "runs": 0})
+        accepted = values if outcome.ok else form["values"]
+        self._forms[outcome.name] = {"values": accepted, "runs": form["runs"] + 1}
 
     @record_calls
     def act(self, action: str, node: int | str = 0, /, **values: Any) -> str:

@@ -34,6 +34,7 @@ from p2pkit.scenes.uncounted import uncounted
 
 if TYPE_CHECKING:
     from p2pkit.cluster.control.run import ClusterRun
+    from p2pkit.cluster.telemetry.frames import FrameBuilder
 
 MAX_MESSAGES = 50_000
 """Maximum messages of all causes that are read for a picture; about two seconds."""
@@ -88,6 +89,8 @@ class Follower:
         run = self._run
         operations = run.watching.operations
         dead = dead_nodes(run)
+        if (alive := self.operation.alive_after) is not None:
+            dead = {node.name for node in run.records} - alive
         state = operations.take(self.operation, self._taken)
         self._taken += len(state.entries)
         log = self._log
@@ -98,7 +101,10 @@ class Follower:
             operations.release(self.operation)
         built = StoryBuilder(run, state, members)
         story = built.story
+        _name_cut_links(story, run.frame_builder)
         gaps = members.gaps
+        if "late" in gaps and alive and state.logged_until_s < state.deadline_s:
+            gaps = gaps - {"late"} | {"replaced"}
         titles, others = uncounted(log, [members])
         if titles:
             gaps = gaps - {"rounds"}  # this note says more
@@ -131,7 +137,7 @@ class Follower:
         if state.ended_s is not None:
             story.took_s = state.ended_s - state.began_s
             if state.is_action:
-                outcome = state.result
+                outcome = state.result or f"{story.title.capitalize()} is done"
             elif not (story.error or story.is_attack):
                 id_bits = getattr(self._run.task.config, "id_bits", 160)
                 story.result = result_text(state.result, name_of, id_bits)
@@ -143,6 +149,24 @@ class Follower:
             story.sentence = sentence_of(story, outcome, gaps)
         if state.is_repeated:
             story.sentence += " Later calls of this loop are not drawn."
+
+
+def _name_cut_links(story: Story, builder: FrameBuilder) -> None:
+    """Tell a cut link from a partition, which the fault rules report alike."""
+    notes = [*builder.scene.notes.copy().values(), *builder.active_notes()]
+    cuts = [note for note in notes if note.groups and note.latency_s is None]
+    for message in story.messages if cuts else ():
+        ends = {(message.source,), (message.target,)}
+        is_cut = any(
+            note.at_s <= message.at_s + message.took_s
+            and message.at_s <= (inf if note.until_s is None else note.until_s)
+            for note in cuts
+            if set(note.groups) == ends
+        )
+        if is_cut and message.loss == "partition":
+            message.loss = "cut link"
+        if is_cut and message.held_by == "partition":
+            message.held_by = "cut link"
 
 
 def _tell_rumor(story: Story, call: FollowedOperation, broadcasts: Broadcasts) -> None:

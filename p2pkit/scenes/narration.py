@@ -60,7 +60,8 @@ class Narrator:
         elif story_message.held_by:
             fate = f"it is held back ({story_message.held_by})"
         elif role == "lost":
-            fate = f"it is lost ({message.loss})"
+            reason = "cut link" if story_message.loss == "cut link" else message.loss
+            fate = f"it is lost ({reason})"
         if sentence := self._own_sentence(message):
             has_fate = fate and role != "edge"
             ending = (

@@ -19,6 +19,7 @@ MAX_NAMED = 3
 GAPS = {
     "full": "Incomplete: there was too much traffic to record.",
     "late": "Incomplete: it was still active at the time limit.",
+    "replaced": "Incomplete: it was still active when the next call began.",
     "closed": "Incomplete: it was still active when the cluster closed.",
     "exchanged": "Incomplete: it woke, or was woken by, another call or a background "
     "method, whose messages are not counted.",
@@ -112,14 +113,16 @@ def uncounted_note(
 def sentence_of(story: Story, outcome: str = "", gaps: Collection[str] = ()) -> str:
     """Return who asked, how far it went, what was wasted, and what came of it.
 
-    `outcome` is an action's own message, which then comes first. `gaps` are keys of
-    `GAPS`.
+    `outcome` is an action's own message, which then comes first; if the action has
+    sent nothing, it stands alone. `gaps` are keys of `GAPS`.
     """
     subject = f"{story.origin}'s {story.title}"
-    if story.shape == "spreads":  # the rest of an action's message is its reach
-        outcome = outcome.partition("; ")[0]
+    if not story.origin:
+        subject = story.title.capitalize()
+    if outcome and not story.messages:
+        return f"{subject} failed: {story.error}." if story.error else outcome
     if outcome and not story.error:
-        subject = f"{outcome.rstrip('.')}; it"
+        subject = f"{without_reach(outcome).rstrip('.')}; it"
     until = "" if story.is_complete else " so far"
     if "closed" in gaps:
         until = " before the cluster closed"
@@ -130,9 +133,15 @@ def sentence_of(story: Story, outcome: str = "", gaps: Collection[str] = ()) -> 
         held_back_text([sent.held_by for sent in story.messages]),
         paused_text(story.held),
         _spread(story),
-        _ending(story),
+        _ending(story, is_action=bool(outcome)),
     ]
     return with_caveat("; ".join(filter(None, clauses)) + ".", story, gaps)
+
+
+def without_reach(outcome: str) -> str:
+    """Return an action's message without its own count: a view shows the story's."""
+    start, reach, _ = outcome.partition("; it reached ")
+    return f"{start}." if reach else outcome
 
 
 def with_caveat(sentence: str, story: Story, gaps: Collection[str]) -> str:
@@ -180,12 +189,14 @@ def _spread(story: Story) -> str:
     return f"{story.rumor or 'it'} {verb} {duration_text(story.spread_s)} to spread"
 
 
-def _ending(story: Story) -> str:
+def _ending(story: Story, *, is_action: bool) -> str:
     after = f" after {duration_text(story.took_s)}" if story.took_s else ""
     if story.error:
         return f"it failed{after} ({main_clause(story.error)})"
     if story.result:
         return f"it returned {story.result}{_finders(story)}{after}"
+    if is_action and story.took_s:
+        return f"it took {duration_text(story.took_s)}"
     is_running = not story.is_complete and story.took_s is None
     return "it has not returned yet" if is_running else ""
 

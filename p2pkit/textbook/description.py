@@ -315,7 +315,7 @@ CHORD = Description(
 
 def publish(node: Actor, text: str = "hello") -> Script:
     """Start a rumor and wait until no node spreads it any more."""
-    return scripts.publish_rumor(node, text, sha1(text.encode()).digest())
+    return scripts.publish_rumor(node, text, lambda body: sha1(body).digest())
 
 
 def _rumor_state(node: Rumor) -> dict[str, Any]:
@@ -334,7 +334,8 @@ RUMOR = Description(
     "peers in a row already knew the rumor.",
     hints=(
         "Publish a rumor and see how many nodes it misses.",
-        "Kill a node that knows the rumor and restart it: it has forgotten.",
+        "Pause the workload, publish, and press Clear. Kill a node that knows the "
+        "rumor and restart it: it has forgotten.",
     ),
     actions=(publish,),
     scene=Scene(

@@ -150,10 +150,10 @@ def test_a_count_of_copies_that_cannot_be_recognized_is_a_lower_bound():
     assert played["cost"]["is_lower_bound"]
 
 
-def test_a_known_rumor_is_not_reported_as_spreading_again():
+def test_a_text_that_some_node_knows_starts_a_new_rumor():
     with Cluster(PROTOCOLS["rumor"], 6, carrier="virtual", seed=1) as cluster:
         assert "it reached" in director(cluster.wait_ready()).act("publish", 3)
-        assert "already knows" in director(cluster).act("publish", 3)
+        assert "started 'hello 2'" in director(cluster).act("publish", 4)
 
 
 @pytest.mark.parametrize("name", ["dandelion", "onion"])

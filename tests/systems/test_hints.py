@@ -461,7 +461,7 @@ def _(user):
     user.until(lambda: user.table("n03", "Ring")[1]["nodes"][0] == second, 60, 1)
 
 
-@hints("textbook-rumor", "Publish a rumor", "Kill a node that knows")
+@hints("textbook-rumor", "Publish a rumor", "Pause the workload, publish")
 def _(user):
     user.pause_workload()
     said = user.act("publish", "n03")

@@ -51,6 +51,10 @@ def _validates(node: Kademlia) -> bool:
     return bool(node.config.max_reply_factor)
 
 
+def _has_left(node: Kademlia) -> bool:
+    return node.has_left
+
+
 def _holds(node: Kademlia) -> bool:
     return node.storage.item(KEY, node.ctx.now()) is not None
 
@@ -258,6 +262,12 @@ def forge_requests(stage: Stage, sent: list[Sent]) -> Script:
     )
     text = f"At {victim}, {_factor(requests, reflected)}."
     yield story.slide(text, reflected, requests)
+    if story.defended and not (yield victim.apply(_has_left)):
+        yield story.slide(
+            f"Since its restart, {victim} runs the DHT and answers pings, so its "
+            "address passes the check.",
+            earlier=[*requests, *reflected],
+        )
 
 
 GUIDE = Guide(

@@ -9,7 +9,7 @@ and the log ends early if the later ones fill it with their messages.
 
 import threading
 import time
-from collections import Counter
+from collections import Counter, deque
 from collections.abc import Callable, Iterable, Iterator, Sequence, Sized
 from concurrent.futures import Future
 from contextlib import contextmanager
@@ -45,6 +45,12 @@ MAX_CANDIDATES = 16
 
 MAX_MEASURED = 100
 """Maximum calls of one measurement, each of which reads the log of them all."""
+
+MAX_REPLACED = 100
+"""Maximum earlier operations that are kept, so that a recording can show them."""
+
+MAX_REPLACED_ENTRIES = 200_000
+"""Maximum log entries of those that no view has read yet."""
 
 MAX_NODES_WITH_LOOKS = 250
 """Above this size, reading every node's look would delay a call noticeably."""
@@ -84,6 +90,7 @@ class FollowedOperation:
     time_limit_s: float = TIME_LIMIT_S
     # How many of its messages `measure_cost` has captured, and their `Account`
     captured: tuple[int, Any] | None = None
+    alive_after: set[str] | None = None  # `alive` of the operation that replaced it
 
     def frozen(self, taken: int) -> "FollowedOperation":
         """Return a copy that stays as it is, with the entries after those `taken`."""
@@ -149,6 +156,7 @@ class FollowedOperations:
         self.viewers: set[object] = set()
         self.unmeasured = 0
         self.loops = LoopDetector()
+        self.replaced = deque[FollowedOperation](maxlen=MAX_REPLACED)
         self._hosts = hosts
         self._shown: FollowedOperation | None = None
         self._newest: FollowedOperation | None = None  # unless later ones were skipped
@@ -231,10 +239,11 @@ class FollowedOperations:
             self._newest = operation
             self._candidates.append(operation)
             del self._candidates[:-MAX_CANDIDATES]
-            if is_action:
-                self._show(operation)
         self._fetch("follow", operation.cause, has_looks)
         operation.began_s = self._hosts.carrier.now()
+        with self._lock:  # only now, so that the one before has all its entries
+            if is_action and operation in self._candidates:
+                self._show(operation)
         return operation
 
     def end(self, operation: FollowedOperation, result: Any, error: str = "") -> None:
@@ -363,6 +372,11 @@ class FollowedOperations:
         later = self._candidates[self._candidates.index(operation) + 1 :]
         if self._shown is not None and self._shown not in (self._measured or ()):
             self._shown.is_open = False
+        if self._shown is not None:
+            self._shown.alive_after = operation.alive
+            self.replaced.append(self._shown)
+            while sum(len(x.entries) for x in self.replaced) > MAX_REPLACED_ENTRIES:
+                self.replaced.popleft()
         self._shown = operation
         self._silent_methods.discard(operation.title)
         self._candidates = later

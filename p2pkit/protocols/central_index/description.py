@@ -61,11 +61,13 @@ def _look(node: CentralIndex) -> Look:
 
 
 def _draw_search(overview: Overview) -> dict[str, Look]:
-    """Draw the latest search that the index answered."""
+    """Draw the latest search, if the index has answered it and still runs."""
     for record in reversed(overview.records):
         done = record.event
         look = overview.looks.get(record.node)
-        if look and isinstance(done, Finished) and done.verb == "search" and done.ok:
+        if look and isinstance(done, Finished) and done.verb == "search":
+            if not done.ok or done.steps[0].peer not in overview.ids.values():
+                break
             asked = Trail((record.node, done.steps[0].peer), "who has it?", SEARCH)
             return {record.node: look._replace(trails=[*look.trails, asked])}
     return {}

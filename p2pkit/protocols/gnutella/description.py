@@ -30,9 +30,13 @@ from p2pkit.protocols.scripts import (
     FIRST_HIT,
     describe_hits,
     file_keyword,
+    require_between,
     share,
     share_songs,
 )
+
+MAX_WALKERS = 1024
+"""As many as `RandomWalk` can number."""
 
 Strategy = Literal["flood", "ring", "walk", "walks"]
 
@@ -43,10 +47,10 @@ def search(
     strategy: Strategy = "flood",
     ttl: int | None = None,
 ) -> Script:
-    """Search by flooding, an expanding ring, or one or several random walks."""
+    """Search by a flood with this TTL, by an expanding ring, or by random walks."""
     if strategy == "flood":  # it goes on after a hit, so wait for all of them
         return describe_hits(node, words, (yield node.search(words, "flood", ttl, inf)))
-    hits = yield node.search(words, strategy, ttl)
+    hits = yield node.search(words, strategy)
     return describe_hits(node, words, hits, FIRST_HIT)
 
 
@@ -68,6 +72,7 @@ def _search(stage: Stage, rule: Rule) -> Script:
 
 def walk(node: Actor, words: str = "birch", walkers: int = 3) -> Script:
     """Search with random walkers, which ask every fourth step whether to go on."""
+    require_between("walkers", walkers, 1, MAX_WALKERS)
     hits = yield node.search(words, RandomWalk(walkers=walkers))
     return describe_hits(node, words, hits, FIRST_HIT)
 
@@ -200,8 +205,10 @@ _GNUTELLA = Description(
     "until its TTL runs out, and hits return along the reverse path.",
     hints=(
         "Search for birch with a TTL of 1, 2 and 3, and see how far the flood gets.",
-        "Search with the strategy walk: far fewer messages, and a longer wait.",
-        "Share a file at one node and search for it from the other side.",
+        "Search with the strategy walk, which has no TTL: far fewer messages, and "
+        "mostly a longer wait for the first hit.",
+        "Share a file at one node, and search for its name from the other side, with "
+        "a flood and a TTL of 7.",
     ),
     actions=(search, share),
     scene=replace(_SCENE, protocol=drawing.FloodScene),

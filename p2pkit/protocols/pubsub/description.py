@@ -46,7 +46,7 @@ def publish(node: Actor, text: str = "hello", topic: str = TOPIC) -> Script:
     summary = yield from await_spread(
         stage, repr(text), lambda: receivers(stage, number), subscribers
     )
-    return f"{node} published on {topic}: {summary} that subscribe."
+    return f"{node} published {text!r} on {topic}; {summary} that subscribe."
 
 
 def subscribe(node: Actor, topic: str = TOPIC) -> Script:

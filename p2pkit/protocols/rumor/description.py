@@ -26,7 +26,7 @@ from p2pkit.protocols.useful import of_class
 
 def publish(node: Actor, text: str = "hello") -> Script:
     """Start a rumor and wait until no node spreads it any more."""
-    return publish_rumor(node, text, rumor_id(text.encode()))
+    return publish_rumor(node, text, rumor_id)
 
 
 def _look(node: Rumor) -> Look:
@@ -90,7 +90,7 @@ DESCRIPTIONS = {
         "peers in a row already knew it, so a few nodes may never hear it.",
         hints=(
             "Publish a rumor and see how many nodes it misses.",
-            "Add 30 % packet loss and compare how long a rumor lives.",
+            "Add 30 % packet loss, publish again, and compare how long it took.",
         ),
         actions=(publish,),
         scene=Scene(random_workload(publish), period_s=2.0, concurrency=1, nodes=24),

@@ -26,6 +26,7 @@ from p2pkit.protocols.swim.serf import Serf, UserEvent
 CRASH_EVERY = 12
 """Rounds of the workload between two crashes."""
 
+MEMBER = "member (squares: how it sees n00, n01, …)"
 SENDER = "sent the user event"
 HAS_EVENT = "has it (number: Lamport time)"
 WAITING = "gossip has not reached it"
@@ -53,7 +54,7 @@ def publish(node: Actor, event: str = "deploy") -> Script:
         }
 
     spread = yield from await_spread(stage, repr(event), reached)
-    return f"{node} sent an event: {spread}."
+    return f"{node} sent the event {event!r}; {spread}."
 
 
 def query(node: Actor, name: str = "uptime") -> Script:
@@ -106,7 +107,7 @@ def _look(node: Swim) -> Look:
     sees = {member.address: str(member.state) for member in node.members} | {
         me: "alive"
     }
-    states = [sees[address] for address in sorted(sees)]
+    states = list(sees.values())
     trails = []
     if probe is not None and probe.helpers and not probe.is_answered:
         target = probe.member.address
@@ -118,10 +119,24 @@ def _look(node: Swim) -> Look:
         trails.append(Trail((me, target), "no ack", "orange", dashed=True))
     return Look(
         values={state: states.count(state) for state in ("suspect", "dead")},
-        cells=states if len(states) <= MAX_CELLS else (),
         trails=trails,
         sees=sees,
+        data=me,
     )
+
+
+def _add_cells(overview: Overview) -> dict[str, Look]:
+    """Show each membership list as one square for each node, in the order of names."""
+    looks = sorted({**overview.dead, **overview.looks}.items())
+    if len(looks) > MAX_CELLS:
+        return {}
+    return {
+        name: look._replace(
+            color=MEMBER, cells=[look.sees.get(other.data, "") for _, other in looks]
+        )
+        for name, look in overview.looks.items()
+        if look.sees
+    }
 
 
 def _serf_look(node: Serf) -> Look:
@@ -200,8 +215,10 @@ _SWIM = Description(
     drawing=Drawing(
         _look,
         Chart("Entries in all membership lists", "total"),
-        colors={"alive": "blue", "suspect": "yellow", "dead": "red"},
+        colors={"alive": "blue", "suspect": "yellow", "dead": "red", MEMBER: "blue"},
         edges={"suspect": "yellow"},
+        combine=_add_cells,
+        is_state=True,
     ),
     tables=_tables,
     colors=("Ping", "Ack", "IndirectPing", "Suspect", "Dead", "Compound"),

@@ -19,6 +19,7 @@ from p2pkit.core.description import (
     Scene,
     Script,
     Stage,
+    expect,
 )
 from p2pkit.protocols.placement import Line, line_up
 from p2pkit.protocols.scripts import star
@@ -60,7 +61,9 @@ def set_strategy(
     node: Actor, choking: Choking = "free-rider", picking: Picking = "rarest-first"
 ) -> Script:
     """Change whom this node unchokes and which piece it requests next."""
-    yield node.use(choking=choking, picking=picking)
+    strategy = {"choking": choking, "picking": picking}
+    yield node.use(**strategy)
+    node.stage.memory.setdefault("strategies", {})[node.index] = strategy
     return f"{node} now uses {choking} choking and {picking} piece selection."
 
 
@@ -86,8 +89,29 @@ def _completion(node: BitTorrent) -> Operation[int]:
 
 
 def _start_swarm(stage: Stage) -> Script:
-    stage.memory["link"] = link = yield stage[0].apply(_seed)
-    yield [node.apply(_join, link) for node in stage.alive[1:]]
+    yield stage[0].apply(_seed)
+    yield from _rejoin(stage)
+
+
+def _has_joined(node: BitTorrent) -> bool:
+    return node.metadata is not None
+
+
+def _rejoin(stage: Stage) -> Script:
+    """Have the nodes that have started anew take part, with the user's strategies."""
+    nodes = stage.alive
+    have_joined = yield [node.apply(_has_joined) for node in nodes]
+    new = [node for node, has in zip(nodes, have_joined, strict=True) if not has]
+    strategies = stage.memory.get("strategies", {})
+    yield [
+        node.use(**strategies[node.index]) for node in new if node.index in strategies
+    ]
+    yield [node.apply(_seed) for node in new if not node.index]
+    if leechers := [node for node in new if node.index]:
+        links = yield [node.apply(_magnet) for node in stage.alive]
+        link = next(filter(None, links), None)
+        expect(link, "no running node has the torrent: restart n00")
+        yield [node.apply(_join, link) for node in leechers if node.is_alive]
 
 
 def _keep_downloading(stage: Stage) -> Script:
@@ -104,10 +128,14 @@ def _keep_downloading(stage: Stage) -> Script:
         node = stage.pick(done)
         yield node.kill()
         yield node.restart()
-        yield node.apply(_join, stage.memory["link"])
         note = f"; {node} finished, left and rejoined empty"
-    yield 0.5
-    pieces = yield from stage.until(lambda: stage.events(PieceVerified), "a piece")
+
+    def verified() -> Script:
+        yield from _rejoin(stage)
+        yield 0.5
+        return stage.events(PieceVerified)
+
+    pieces = yield from stage.until(verified, "a piece")
     return f"{len(dict(pieces))} leechers verified {len(pieces)} pieces{note}."
 
 

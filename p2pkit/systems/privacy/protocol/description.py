@@ -59,7 +59,9 @@ def publish(node: Actor, text: str = "hello") -> Script:
         if event.what == rumor and not event.sender
     )
     way = f"along a stem of {len(stem)} nodes" if stem else "in an onion"
-    return f"{node} sent a rumor {way}, and {next(first, node)} diffused it: {summary}."
+    return (
+        f"{node} sent {text!r} {way}, and {next(first, node)} diffused it; {summary}."
+    )
 
 
 def send(node: Actor, to: Actor | None = None, text: str = "hello") -> Script:

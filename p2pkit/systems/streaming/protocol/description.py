@@ -46,7 +46,7 @@ def send_segment(node: Actor, kilobytes: int = SEGMENT_BYTES // 1000) -> Script:
 
     viewers = [peer for peer in nodes if peer.index != source.index]
     summary = yield from await_spread(stage, f"segment {number}", reached, viewers)
-    return f"{source} streams: {summary} that watch."
+    return f"{source} streamed segment {number}; {summary} that watch."
 
 
 def _is_source(node: Stream) -> bool:

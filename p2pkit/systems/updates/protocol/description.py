@@ -57,7 +57,7 @@ def release(node: Actor, name: str = "tool.whl") -> Script:
         }
 
     summary = yield from await_spread(stage, f"version {version}", reached)
-    return f"{node} released {name}: {summary}."
+    return f"{node} released {name} as version {version}; {summary}."
 
 
 def refresh(node: Actor) -> Script:
