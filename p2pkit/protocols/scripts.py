@@ -67,11 +67,11 @@ def publish_rumor(node: Actor, typed: str, id_of: Callable[[bytes], bytes]) -> S
     A text that some node knows would be no news, so it gets a number.
     """
     stage = node.stage
-    for number in count(1):
-        text = typed if number == 1 else f"{typed} {number}"
-        rumor = id_of(text.encode())
-        if not any((yield [peer.knows(rumor) for peer in stage.alive])):
-            break
+    text = typed
+    numbers = count(2)
+    while any((yield [peer.knows(id_of(text.encode())) for peer in stage.alive])):
+        text = f"{typed} {next(numbers)}"
+    rumor = id_of(text.encode())
     yield node.publish(text.encode())
 
     def is_over() -> Script:

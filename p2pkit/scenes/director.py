@@ -145,6 +145,11 @@ class Director:
             silent = self._silent = SilentCall(self._run, call)
         return silent.line()
 
+    @property
+    def silent_s(self) -> float:
+        """When the call of the latest `silent_line` was made."""
+        return self._silent.operation.began_s if self._silent else 0.0
+
     def about(self) -> dict[str, Any]:
         """Return the protocol's title, summary, hints, colors and action forms."""
         description = self.description

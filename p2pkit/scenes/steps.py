@@ -162,6 +162,21 @@ def draw_steps(
     return frames
 
 
+def draw_without_operation(builder: FrameBuilder) -> list[Frame]:
+    """Return the frame for an action that has sent nothing, as `draw_steps` would.
+
+    The cluster's own looks would show whichever operation came last.
+    """
+    tracker, members, _ = builder.copy_looks(())
+    if not tracker.is_of_operation:
+        return []
+    scene = Scene()
+    scene.legend = builder.scene.legend
+    at_s = builder.scene.at_s
+    frame = Frame(number=0, at_s=at_s, **tracker.changes(members, scene, at_s))
+    return [replace(frame, legend=frame.legend or scene.legend)]
+
+
 def _times_of_steps(hops: Sequence[Hop], changes: Sequence[Change]) -> list[float]:
     """Return when each step has happened; no step is earlier than the one before."""
     arrivals_s = [hop.at_s + hop.took_s if hop.ok else hop.at_s for hop in hops]

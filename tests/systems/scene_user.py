@@ -29,6 +29,13 @@ class User:
         self.do("work", on=False)
         self.wait(4)
 
+    def let_workload_end(self):
+        """Keep the workload out of the cluster's looks, as a view's picture does."""
+        self.pause_workload()
+
+    def clear(self):
+        self.session.handle_message({"type": "clear"}, print)
+
     def act(self, action, node, ok=True, **values):
         """Press an action's button, and return the sentence that it ends with."""
         ended, listeners = [], director(self.cluster).listeners

@@ -223,8 +223,7 @@ def _(user):
 
 @hints("dynamo", "Put a value", "Kill one replica")
 def _(user):
-    user.do("work", on=False)
-    user.wait(2)
+    user.let_workload_end()
     user.act("put", "n00")
     user.wait(1)
     *victims, last = user.colored("has the latest write")
@@ -237,16 +236,17 @@ def _(user):
 
 @hints("rumor", "Publish a rumor", "Add 30 % packet loss")
 def _(user):
-    user.pause_workload()
-    for text, loss in (("one", 0), ("two", 0.3)):
+    user.let_workload_end()
+    for text, loss in (("hello", 0), ("hello 2", 0.3)):
         user.do("loss", value=loss)
-        said = user.act("publish", "n03", text=text)
+        said = user.act("publish", "n03")
+        assert f"started {text!r}" in said
         assert f"reached {len(user.colored('removed: lost interest'))} of 24" in said
 
 
 @hints("anti-entropy", "Put a value", "Partition the network")
 def _(user):
-    user.pause_workload()
+    user.let_workload_end()
     assert "all replicas agree" in user.act("put", "n03")
     user.do("partition", nodes=FAR_SIDE)
     for node in ("n00", "n11"):
@@ -284,7 +284,7 @@ def _(user):
 @hints("central-index", "Select n00", "Share a file", "Kill n00")
 def _(user):
     assert len(user.table("n00", "Index")) == 15
-    user.pause_workload()
+    user.let_workload_end()
     user.act("share", "n01", name="rare")
     assert "from n01" in user.act("download", "n02", words="rare")
     user.do("kill", node="n00")
@@ -297,7 +297,7 @@ def cost(user):
 
 @hints("gnutella", "Search for birch", "Search with the strategy walk", "Share a file")
 def _(user):
-    user.pause_workload()
+    user.let_workload_end()
     unreached = []
     for ttl in "123":
         user.act("search", "n03", ttl=ttl)
@@ -307,7 +307,9 @@ def _(user):
     user.act("search", "n03", strategy="walk")
     assert cost(user)["walkers' steps"] < cost(user)["a flood to all"] / 2
     user.act("share", "n31", name="rare")
-    assert "from n31" in user.act("search", "n00", words="rare")
+    assert "from n31" in user.act(
+        "search", "n00", words="rare", strategy="flood", ttl="7"
+    )
 
 
 @hints("random-walk", "Walk with 1 and with 8", "Share a file")
@@ -318,7 +320,7 @@ def _(user):
             assert "from n" in user.act("walk", node, walkers=walkers, words=words)
         return user.cluster.now() - began_s
 
-    user.pause_workload()
+    user.let_workload_end()
     common_s = took_s("8")
     assert common_s < took_s("1")
     user.act("share", "n31", name="rare")
@@ -327,7 +329,7 @@ def _(user):
 
 @hints("supernodes", "Run a dynamic query", "Kill an ultrapeer")
 def _(user):
-    user.pause_workload()
+    user.let_workload_end()
     leaf, *others = user.colored("leaf")
     assert "the first hit came from n" in user.act("dynamic_query", leaf)
     assert sum(bool(user.looks[one].rings) for one in others) < len(others) / 2
@@ -340,7 +342,7 @@ def _(user):
 def _(user):
     for state in ("suspect", "dead", "alive"):
         user.until(lambda state=state: user.looks["n03"].sees["n11"] == state)
-    user.pause_workload()
+    user.let_workload_end()
     user.do("link", a="n01", b="n02", cut=True)
     user.until(lambda: any(one[1] == "indirect" for one in user.trails), 30, 0.02)
     user.wait(10)
@@ -353,7 +355,7 @@ def _(user):
 
 @hints("serf", "Publish an event", "Kill a member")
 def _(user):
-    user.pause_workload()
+    user.let_workload_end()
     assert "reached all 12" in user.act("publish", "n03")
     assert user.looks["n03"].badge == "event 'deploy'"
     assert not user.colored("gossip has not reached it")
@@ -404,7 +406,7 @@ def _(user):
     def copies(kind):
         return getattr(user.cluster.counters_of(5), kind)["Publish"].messages
 
-    user.pause_workload()
+    user.let_workload_end()
     before = copies("received")
     user.act("publish", "n03")
     user.wait(1)
@@ -417,7 +419,7 @@ def _(user):
 
 @hints("direct", "Publish a message", "Cut one of the publisher's")
 def _(user):
-    user.pause_workload()
+    user.let_workload_end()
     user.act("publish", "n03")
     assert {one[0][0] for one in user.trails} == {"n03"}
     user.do("link", a="n03", b="n05", cut=True)
@@ -449,7 +451,7 @@ def _(user):
 
 @hints("textbook-chord", "Select a node and look", "Kill a node")
 def _(user):
-    user.pause_workload()
+    user.let_workload_end()
     assert "found n" in user.act("lookup", "n03")
     story = director(user.cluster).latest_report().story
     route = ["n03", *(request.target for request in story.forward)]
@@ -466,6 +468,7 @@ def _(user):
     user.pause_workload()
     said = user.act("publish", "n03")
     assert f"reached {len(user.colored('removed: lost interest'))} of 24" in said
+    user.clear()
     user.do("kill", node="n03")
     user.do("restart", node="n03")
     user.wait(1)
@@ -474,7 +477,7 @@ def _(user):
 
 @hints("textbook-flooding", "Search for birch", "Share a file")
 def _(user):
-    user.pause_workload()
+    user.let_workload_end()
     unreached = []
     for ttl in "123":
         user.act("search", "n03", ttl=ttl)
@@ -492,7 +495,7 @@ def _(user):
             user.act("walk", node, walkers=walkers, words=words)
         return user.cluster.now() - began_s
 
-    user.pause_workload()
+    user.let_workload_end()
     common_s = took_s("8")
     assert common_s < took_s("1")
     user.act("share", "n31", name="rare")

@@ -62,7 +62,7 @@ def test_a_word_is_the_color_a_number_the_badge_and_an_address_an_arrow():
         legend = current_scene(cluster.run).legend
 
         assert drawn(cluster, "color") == ["phase = 'joined'"] * 4
-        assert drawn(cluster, "badge") == ["0", "1", "2", "3"]
+        assert drawn(cluster, "badge") == ["[0]", "[1]", "[2]", "[3]"]
         assert [x[0][0] for x in drawn(cluster, "trails") if x] == [
             ("n01", "n00"),
             ("n02", "n01"),
@@ -70,7 +70,7 @@ def test_a_word_is_the_color_a_number_the_badge_and_an_address_an_arrow():
         ]
         assert list(legend.colors) == ["phase = 'joined'", "arrow to parent"]
         assert legend.notes == (
-            "number on each node: depth",
+            "[number] on each node: depth",
             "at every live node: version = 1",
         )
         state = director(cluster).tables(1)[1]["rows"]

@@ -640,7 +640,10 @@ class ClusterRun:
         reply = self.carrier.begin(node.host, "call", *command)
         self.history.record(call, reply)
         if self.frame_builder.meters.is_on and not node.is_attacker:
-            self.frame_builder.measure(verb, reply)
+            writes = self.frame_builder.meters.writes
+            unseen = [call] if writes.is_started else self.history
+            writes.add(x for x in unseen if not self.records[x.node].is_attacker)
+            self.frame_builder.measure(verb, call.args, reply)
         return reply
 
     def call_for_user(

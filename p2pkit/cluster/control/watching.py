@@ -13,7 +13,7 @@ import msgspec
 
 from p2pkit.cluster.control.hosts import COMMAND_TIMEOUT_S, Hosts
 from p2pkit.cluster.control.members import NodeRecord
-from p2pkit.cluster.control.operations import FollowedOperations
+from p2pkit.cluster.control.operations import REPLY_TIMEOUT_S, FollowedOperations
 from p2pkit.cluster.telemetry.frames import Feed, FrameBuilder
 from p2pkit.cluster.telemetry.reporter import (
     TICK_S,
@@ -105,6 +105,14 @@ class Watchers:
             for future in futures
             if future.done() and not future.exception()
         ]
+
+    def catch_up(self) -> None:
+        """Give the feeds the nodes' present state, without waiting for a tick."""
+        if self.is_active and not (self.is_closed or self.operations.is_blocked):
+            replies = self._hosts.broadcast("flush")
+            if pending := [reply for reply in replies if not reply.done()]:
+                self._hosts.carrier.wait(pending, REPLY_TIMEOUT_S)
+        self.frame_builder.catch_up()
 
     def close(self) -> None:
         """Close all feeds, because the cluster is closed."""

@@ -208,10 +208,14 @@ class AttributePicture:
             self._add_arrows(looks, arrow, columns[arrow])
         if badge in columns:
             what = "number" if _kinds(columns[badge]) <= {"number", "size"} else "text"
-            notes.append(f"{what} on each node: {_title(badge, columns[badge])}")
+            # A bare number that nobody has asked for would look like a hop's.
+            form = "[{}]" if state.badge is None else "{}"
+            title = _title(badge, columns[badge])
+            notes.append(f"{form.format(what)} on each node: {title}")
             for name, value in columns[badge].items():
-                text = self._text(value, MAX_BADGE_CHARS) * (value.kind != "none")
-                looks[name] = looks[name]._replace(badge=text)
+                if value.kind != "none":
+                    text = form.format(self._text(value, MAX_BADGE_CHARS))
+                    looks[name] = looks[name]._replace(badge=text)
         others = {k: column for k, column in columns.items() if k not in (color, badge)}
         self.notes = (*notes, *self._common_values(others, len(looks)))
         return looks

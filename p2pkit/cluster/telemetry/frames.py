@@ -84,12 +84,13 @@ class FrameBuilder:
             self._end_note(old)
             self._graph.rename(old, new)
 
-    def measure(self, verb: str, call: Future[Any]) -> None:
+    def measure(self, verb: str, args: Any, call: Future[Any]) -> None:
         """Count an honest node's finished call in the attack metrics, if tracked."""
 
         def ended(_: object) -> None:
             with self._lock:
-                self.meters.record(verb, None if call.exception() else call.result())
+                result = None if call.exception() else call.result()
+                self.meters.record(verb, result, args)
                 self.emit_frame()
 
         if verb in MEASURED_METHODS:

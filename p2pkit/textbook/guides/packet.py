@@ -116,13 +116,11 @@ class _PacketStory:
         start = len(self.sent)
         with suppress(PeerUnreachable):  # the slides show that no reply came
             yield asker.get(self.key)
-        # An earlier lookup may still be resending its request to a dead node.
-        earlier = {(x.source, x.target, x.message.tid) for x in self.sent[:start]}
+        # Requests to a dead node are resent until they time out, and are its cost too.
+        yield self.stage.config.timeout_s
         asked = set()
         messages = []
         for packet in self.sent[start:]:
-            if (packet.source, packet.target, packet.message.tid) in earlier:
-                continue
             if packet.source == asker.name and isinstance(packet.message, m.Get):
                 asked.add((packet.target, packet.message.tid))
                 messages.append(packet)

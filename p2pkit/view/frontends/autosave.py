@@ -35,9 +35,10 @@ class StillSaver:
 
     def send(self, text: str) -> None:
         """Count a message, and save a still now and then, for a call and at the end."""
-        self._count += text.startswith('{"type":"frames"')
+        is_frames = text.startswith('{"type":"frames"')
+        self._count += is_frames
         is_call = text.startswith('{"type":"play"') and '"is_complete":true' in text
-        if is_call or text.startswith('{"type":"about","changes":{"since"'):
+        if is_call or (is_frames and '"notes":[{' in text):  # a fault
             self._count = MESSAGES_PER_SAVE
         if self._count >= MESSAGES_PER_SAVE or text.startswith('{"type":"ended"'):
             self.save()

@@ -18,7 +18,8 @@ import socket
 import threading
 from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable
-from concurrent.futures import Future, wait
+from concurrent.futures import Future, InvalidStateError, wait
+from contextlib import suppress
 from ipaddress import ip_address
 from typing import TYPE_CHECKING, Any, Self
 from urllib.parse import urlsplit
@@ -148,12 +149,21 @@ class Page(Closing):
         """Stop the server; open pages then report that it does not respond."""
         if (serving := self._serving) is not None:
             self._serving = None
-            self._server.stop()
-            for tab in list(self._tabs):
-                tab.end()
+            self._stop()
             if wait([serving], THREAD_TIMEOUT_S).done:
                 BACKGROUND.join_if_unused()
                 serving.result()
+
+    def stop_with_session(self) -> None:
+        """Free the port once the session has ended; any thread may call this."""
+        self.session.on_end = self._stop
+        if self.session.has_ended:
+            self._stop()
+
+    def _stop(self) -> None:
+        self._server.stop()
+        for tab in list(self._tabs):
+            tab.end()
 
     def _application(self) -> Any:
         from starlette import applications, routing
@@ -197,9 +207,11 @@ class Page(Closing):
             # Build the initial state in a thread, so that other tabs keep getting
             # frames.
             await loop.run_in_executor(None, self.session.join, tab)
-            while not self._server.should_exit:
+            if self._server.should_exit:
+                tab.end()
+            while True:
                 text = await tab.next()
-                if tab.is_ended:
+                if text is None and tab.is_ended:
                     return
                 yield f"data: {text}\n\n" if text is not None else ":\n\n"
                 if tab.is_behind:
@@ -285,7 +297,8 @@ def _make_server(application: Starlette, started: threading.Event) -> Any:
 
         def stop(self) -> None:
             self.should_exit = True
-            stopped.set_result(None)
+            with suppress(InvalidStateError):  # it has been stopped before
+                stopped.set_result(None)
 
     config = uvicorn.Config(
         application,

@@ -167,7 +167,7 @@ class Narrate(Command, frozen=True):
             return text
 
         desk.change(tell)
-        return _slides_reply(session, slides)
+        return _slides_reply(session, [*slides, *guides.cost_slides(desk, slides)])
 
     def _kill_or_restart(self, desk: Controller, name: str) -> str:
         if desk.cluster[desk.index(name)].state == "dead":
@@ -206,9 +206,7 @@ def _slides_reply(session: Session, slides: list[DrawnSlide]) -> Reply:
         name: place for name, place in session.frame_store.places.items() if place
     }
     messages = [guides.slide_message(session.controller.run, slide) for slide in slides]
-    return {
-        "value": {"slides": messages, "places": places, "cost": guides.cost(slides)}
-    }
+    return {"value": {"slides": messages, "places": places}}
 
 
 class Work(Change, frozen=True):
@@ -254,8 +252,14 @@ class Heal(Change, frozen=True):
     """Remove all partitions and link faults."""
 
     def apply(self, desk: Controller) -> str:
+        had_faults = bool(desk.run.rules)
         desk.cluster.heal()
-        return "Healed the network."
+        text = "Healed all partitions and links."
+        if not had_faults:
+            text = "No partition or link needed healing."
+        if loss := desk.state()["loss"]:
+            text += f" The packet loss of {loss:.0%} goes on: set it under Network."
+        return text
 
 
 class Link(Change, frozen=True):
@@ -478,7 +482,7 @@ class Recording(Command, frozen=True):
     needs: ClassVar[str] = "cluster"
 
     def execute(self, session: Session) -> Reply:
-        session.catch_up()
+        session.catch_up(has_earlier_calls=True)
         return {"value": recording.as_page(session, autoplay=False)}
 
 

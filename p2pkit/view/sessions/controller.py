@@ -112,6 +112,7 @@ class Controller:
             "loss": link.loss,
             "latency_s": getattr(link.latency, "delay_s", 0.0),
             "churn": self.churn_control.per_minute,
+            "forms": self.director.forms(),
             "is_working": not self.director.is_paused,
             "ticker": latest and {"text": latest.text, "ok": latest.ok},
             "history": [call._asdict() for call in list(self.history)],

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Sequence
 from typing import Any
 
@@ -10,6 +11,7 @@ from msgspec.structs import replace
 from p2pkit.cluster import Cluster
 from p2pkit.cluster.control.run import ClusterRun
 from p2pkit.core import LocalProtocolError, P2PError
+from p2pkit.core.description import Trail
 from p2pkit.core.errors import close_on_error
 from p2pkit.core.guide import Guide, Sent, Slide
 from p2pkit.observe.frames import Scene
@@ -22,10 +24,11 @@ from p2pkit.scenes.examples import (
     verdicts,
 )
 from p2pkit.scenes.scenario import ScenarioRun, scenario_of
-from p2pkit.scenes.slides import DrawnSlide, current_scene
+from p2pkit.scenes.slides import DrawnSlide, current_scene, draw_slide
 from p2pkit.scenes.start import GUIDES, SCENES, find_scene
 from p2pkit.view.model.layout import Position, overlay_of, places
 from p2pkit.view.render.stills import Still, still
+from p2pkit.view.sessions.controller import Controller
 from p2pkit.view.sessions.guide_packets import opened_message, sent_content
 from p2pkit.view.sessions.messages import plain_frame
 from p2pkit.view.text import escape
@@ -96,16 +99,32 @@ def _first_on_each_link(sent: Sequence[Sent]) -> list[Sent]:
     )
 
 
-def cost(slides: Sequence[DrawnSlide]) -> dict[str, int]:
-    """Return the number and the bytes of the messages that some slides show."""
-    shown = {
-        id(message): message for drawn in slides for message in drawn.slide.sent
-    }.values()
-    return {
-        "messages": len(shown),
-        "wire_bytes": sum(message.wire_bytes for message in shown),
-        "header_bytes": sum(message.header_bytes for message in shown),
-    }
+def cost_slides(desk: Controller, slides: Sequence[DrawnSlide]) -> list[DrawnSlide]:
+    """Return a slide with all messages of some slides, and their cost; or none."""
+    shown = {id(message): message for drawn in slides for message in drawn.slide.sent}
+    if not (sent := list(shown.values())):
+        return []
+    wire_bytes = sum(message.wire_bytes for message in sent)
+    header_bytes = sum(message.header_bytes for message in sent)
+    which = "This message" if len(sent) == 1 else f"These {len(sent)} messages"
+    text = (
+        f"{which} took {wire_bytes:,} bytes on the wire, "
+        f"{100 * header_bytes / wire_bytes:.0f} % of them headers."
+    )
+    links = Counter((message.source, message.target) for message in sent)
+    arrows = [
+        Trail(ends, f"{count} times" * (count > 1), "purple")
+        for ends, count in links.items()
+    ]
+    last = slides[-1]
+    looks = {name: look._replace(trails=()) for name, look in last.slide.looks.items()}
+    slide = Slide(text, looks, arrows, sent=sent, opened=last.slide.opened)
+    assert desk.director is not None
+    guide = desk.director.description.guide
+    assert isinstance(guide, Guide)
+    return [
+        DrawnSlide(text, draw_slide(desk.run, guide.legend, slide, last.scene), slide)
+    ]
 
 
 class GuidedRun:

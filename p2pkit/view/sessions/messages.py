@@ -1,8 +1,8 @@
 """The JSON messages exchanged between a view in a browser and this process.
 
 A view receives ``hello`` (the whole state), ``frames``, ``set``, ``reply``, ``play``,
-``places``, ``about`` and ``ended``. It sends ``hello``, ``set``, ``clear`` and
-``command``, see `view.commands`. The page and the notebook use the same messages.
+``earlier``, ``places``, ``about`` and ``ended``. It sends ``hello``, ``set``, ``clear``
+and ``command``, see `view.commands`. The page and the notebook use the same messages.
 """
 
 from collections.abc import Mapping, Sequence
@@ -11,11 +11,13 @@ from typing import Any
 import msgspec
 from msgspec.structs import asdict
 
+from p2pkit.cluster.control.operations import FollowedOperation
 from p2pkit.core import LocalProtocolError, P2PError, brief, format_address, short
 from p2pkit.observe.frames import Frame
 from p2pkit.observe.paths import Hop
 from p2pkit.scenes.following import Follower, Report
-from p2pkit.scenes.story import HEADERS
+from p2pkit.scenes.story import HEADERS, Story
+from p2pkit.scenes.story_text import main_clause, without_reach
 from p2pkit.view.model import picture
 
 COLORS: dict[str, Any] = {
@@ -42,11 +44,19 @@ def plain_frame(frame: Frame) -> dict[str, Any]:
     """Return a frame as JSON-ready data, with node ids as text for JavaScript."""
     plain = asdict(frame)
     plain["nodes"] = [
-        asdict(node) | {"id": short(node.id), "address": format_address(node.address)}
+        asdict(node)
+        | {"id": _id_text(node.id), "address": format_address(node.address)}
         for node in frame.nodes
     ]
     plain["marks"] = [{k: getattr(x, k) for k in MARK_FIELDS} for x in frame.marks]
     return plain
+
+
+def _id_text(node_id: int) -> str:
+    """Return an id in hex, with its end too, since ids may share their beginning."""
+    if node_id < 2**64:
+        return f"{node_id:x}"
+    return f"{short(node_id, 128 if node_id < 2**128 else 160)}…{node_id % 2**16:04x}"
 
 
 def encode_json(message: Mapping[str, Any]) -> str:
@@ -86,13 +96,32 @@ def operation_message(follower: Follower, report: Report) -> dict[str, Any]:
         "hops": story.hops,
         "result_s": story.took_s,
     }
+    operation = follower.operation
+    arrivals_s = (x.at_s + x.took_s * (x.role != "lost") for x in story.messages)
+    ended_s = max([operation.ended_s or operation.began_s, *arrivals_s])
     return {
+        "began_s": operation.began_s,
+        "ended_s": None if operation.ended_s is None else ended_s,
+        "origin": story.origin,
+        "returned_s": operation.ended_s,
+        "outcome": _outcome(story, operation),
+        "alive": sorted(operation.alive),
         "cost": cost,
         "notes": notes,
         "is_complete": story.is_complete,
         "is_action": follower.is_action,
         "is_attack": story.is_attack,
     }
+
+
+def _outcome(story: Story, operation: FollowedOperation) -> str:
+    """Return what is known when a call returns, although its messages may go on."""
+    subject = f"{story.origin}'s {story.title}".removeprefix("'s ")
+    if story.error:
+        return f"{subject} has failed ({main_clause(story.error)})."
+    if operation.is_action:
+        return without_reach(operation.result or "")
+    return f"{subject} has returned {story.result}".rstrip() + "."
 
 
 def encode_reply(command: Mapping[str, Any], answer: Mapping[str, Any]) -> str:

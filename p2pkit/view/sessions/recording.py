@@ -85,7 +85,7 @@ def _message_contents(session: Session, frames: Sequence[Frame]) -> dict[str, An
 
 
 class Recorder:
-    """A recorder that saves a session to a page, which opens at its start.
+    """A recorder that saves a session to a page, which opens at its last call.
 
     The page is written immediately, and again when the recording ends: when the session
     closes, the process exits, or the page is full.
@@ -126,9 +126,10 @@ class Recorder:
         last = self.session.hello(live=False, frames=frames)
         hello = self._initial | {name: last[name] for name in ("film", "colors")}
         hello["places"] = last["places"] | self._initial["places"]
+        hello["calls"] = last["calls"]
         if not hello["play"]["hops"] and last["play"].get("figure"):
-            hello["play"] = last["play"]
-        if len(frames) > 1:
+            hello["play"] = last["play"]  # it opens at its end, with this call
+        elif len(frames) > 1:
             hello["settings"] = hello["settings"] | {"at_s": frames[0].at_s}
         hello |= _message_contents(self.session, frames)
         replace_file(self.path, page_of(hello).encode())

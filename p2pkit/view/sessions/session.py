@@ -9,23 +9,25 @@ and `pump` reads what it has missed from its cluster's backlog.
 """
 
 import threading
-from collections.abc import Callable, Collection, Mapping
-from itertools import chain
+from collections.abc import Callable, Mapping
+from itertools import chain, count
 from typing import Any, NamedTuple, Protocol
+from weakref import WeakKeyDictionary, WeakSet
 
 from p2pkit.cluster.telemetry.pacing import Throttle
 from p2pkit.core import ClusterError, LocalProtocolError, P2PError, short
 from p2pkit.core.description import Description
 from p2pkit.core.errors import close_on_error
-from p2pkit.observe.frames import Frame
+from p2pkit.observe.frames import Frame, Scene
 from p2pkit.observe.paths import Hop, hops_of
 from p2pkit.scenes import steps
 from p2pkit.scenes.following import Follower, Report
 from p2pkit.scenes.path_story import story_of_path
 from p2pkit.scenes.story import Story
+from p2pkit.scenes.story_text import without_reach
 from p2pkit.view.model.layout import Position, default_layout, overlay_of
 from p2pkit.view.model.picture import key_of
-from p2pkit.view.model.route import changes_since, route_of
+from p2pkit.view.model.route import route_of
 from p2pkit.view.render.operation.figure import (
     count_members,
     draw_figure,
@@ -33,6 +35,7 @@ from p2pkit.view.render.operation.figure import (
 from p2pkit.view.render.stills import Call
 from p2pkit.view.sessions import commands, messages, panels
 from p2pkit.view.sessions.backlog import Bookmark
+from p2pkit.view.sessions.calls import DrawnCall, DrawnCalls, cleared
 from p2pkit.view.sessions.controller import Controller, HistoryLine
 from p2pkit.view.sessions.frame_store import FrameStore
 from p2pkit.view.sessions.workers import SessionThreads
@@ -61,8 +64,6 @@ MAX_LOOKS_SO_FAR = 1_000
 ENDED_TEXT = "The cluster is closed; this is its recording."
 
 SUSPENDED_TEXT = "A later cell watches this cluster; this is the recording until then."
-
-NO_PATH: dict[str, Any] = {"type": "play", "number": 0, "hops": []}
 
 
 class ViewConnection(Protocol):
@@ -102,13 +103,16 @@ class Session:
         self.has_ended = False
         self.menu: ProtocolMenu | None = None
         self.guide: dict[str, Any] | None = None  # each view plays it first
+        self.on_end: Callable[[], object] = lambda: None
         self.listeners: list[Callable[[dict[str, Any]], object]] = []
         self._layout = layout
         self._speed = speed
         self._ports: list[ViewConnection] = []
-        self._playing = NO_PATH
+        self._pictures = count(1)  # numbers them
         self._scene = 0
-        self._operations = 0  # followed so far; tells a new one from an update
+        # A number tells a view a new operation from an update.
+        self._operations = WeakKeyDictionary[Follower, int]()
+        self._settled = WeakSet[Follower]()  # drawn to their end, or not of this view
         self._new_calls = Throttle(MIN_SHOWN_S)
         self._dismissed: Follower | None = None
         self._lock = threading.RLock()  # guards the frames and the ports
@@ -154,27 +158,29 @@ class Session:
         with self._lock:
             self.controller = desk
             self.frame_store = reel
+            self.opened_s = first[0].at_s
             self._feed: Any = feed
             self._description = described
             self._id_bits = bits or 160
             self._rewinds = len(cluster.journal.rewinds) if desk.run else 0
             self._scene += 1
-            self._reset_view_state()
+            self._calls = DrawnCalls()
+            self._reset_view_state(desk.start_s)
 
-    def _reset_view_state(self) -> None:
-        self.path: Any = None  # the path being played
-        self.call: Call | None = None  # its story and its figure
-        # When the call began, and who was alive
-        self._began: tuple[float, Collection[str]] | None = None
+    def _reset_view_state(self, at_s: float) -> None:
+        """Forget the calls from a time on, and show none."""
+        self._calls.drop_unfinished(at_s)
+        self._latest = self._numbered(cleared(at_s))
+        self._calls.put(self._latest)
         self.frame_store.make_room(has_figure=False)
         self.frame_store.key = None
-        self._playing = NO_PATH | {"number": self._playing["number"] + 1}
         self._state: dict[str, Any] = self.controller.state()
         self._flights_key: Any = None  # when the flights in `_state` were listed
         # The action being followed, when it was last polled, and what was shown
         self._followed: tuple[Any, float, Any] = None, 0.0, None
         self._report: Report | None = None
         self._dismiss()
+        self._settled.update(filter(None, [*self._earlier(), self._dismissed]))
 
     def start(self) -> None:
         """Start threads that call `tick` and `pump`, and run the commands."""
@@ -232,10 +238,13 @@ class Session:
         self.controller.on_rewind(min(rewinds), run)
         with self._lock:
             self.frame_store.history.drop_from(min(rewinds))
-            self._reset_view_state()
+            self._reset_view_state(min(rewinds))
         self.set({"at_s": None, "paused": False})
-        if self._dismissed and self._dismissed.operation.began_s >= rewinds[-1]:
-            self._dismissed = None  # it was made after them
+        for follower in list(self._settled):
+            if follower.operation.began_s >= rewinds[-1]:  # it was made after them
+                self._settled.discard(follower)
+        if self._dismissed not in self._settled:
+            self._dismissed = None
 
     def _splice(self, frames: list[Frame]) -> None:
         """Store frames from another feed, of which the first is a full snapshot."""
@@ -310,7 +319,7 @@ class Session:
             with self._lock:
                 self._feed = feed
                 self.frame_store.rewind(at_s, feed.take(TIMEOUT_S))
-                self._reset_view_state()
+                self._reset_view_state(at_s)
             self._resend_state()
             return True
 
@@ -339,22 +348,29 @@ class Session:
         """Close the feed, and tell the views that no more frames will come."""
         try:
             self._follow_now()
+            self._draw_earlier()
         finally:
             self._feed.close()
             with self._lock:
                 if not self.has_ended:
                     self.has_ended = True
                     self.broadcast({"type": "ended", "text": ENDED_TEXT})
+            self.on_end()
 
-    def catch_up(self) -> None:
-        """Return when all frames produced so far have been stored."""
+    def catch_up(self, *, has_earlier_calls: bool = False) -> None:
+        """Return when the cluster's state and its latest call have been stored.
+
+        With `has_earlier_calls`, so have the calls that came too fast to be shown.
+        """
         if (run := self.controller.run) is not None:
-            run.frame_builder.catch_up()
+            run.watching.catch_up()
         if self._threads is not None:
             self._threads.wait_for_pump()
         else:
             self.pump()
         self._follow_now()
+        if has_earlier_calls:
+            self._draw_earlier()
 
     def join(self, port: ViewConnection) -> None:
         """Send a view connection the full state, and subscribe it to updates."""
@@ -385,12 +401,16 @@ class Session:
         """Return a view's full initial state, with `frames` or the latest frames."""
         with self._lock:
             frames = frames or self.frame_store.last_frames()
+            first_s = frames[0].at_s
+            about = self._metadata(live=live and self.is_live)
+            latest = self._latest.message
             return {
                 "type": "hello",
-                "about": self._metadata(live=live and self.is_live),
+                "about": about | {"missing_s": first_s - self.opened_s},
                 **self.frame_store.initial_state(frames),
                 "settings": self.settings.as_dict(),
-                "play": self._playing,
+                "play": latest,
+                "calls": [x for x in self._calls.since(first_s) if x is not latest],
                 "guide": self.guide,
             }
 
@@ -412,7 +432,7 @@ class Session:
                     answer(self.reply_to(message))
             case {"type": "clear"}:
                 self._dismiss()
-                self._show_path(None, NO_PATH)
+                self._show(cleared(self._now_s()))
             case _:
                 pass  # the port itself answers ``hello``
 
@@ -447,19 +467,21 @@ class Session:
         self._dismiss()
         message = messages.play_message(hops, speed, hops[0].label, step=step)
         changes = steps.changes_of(what, hops, getattr(self.cluster, "trace", ()))
-        message["pictures"] = self._pictures(hops, changes, steps.MAX_LOOKS)
+        message["pictures"] = self._draw_steps(hops, changes, steps.MAX_LOOKS)
+        message["began_s"] = min(hop.at_s for hop in hops)
+        message["ended_s"] = max(hop.at_s + hop.took_s for hop in hops)
         with self._lock:
             graph = overlay_of(self.frame_store.film.scene(), is_bare=True)
         story = story_of_path(what, hops, count_members(graph, hops))
         message["has_speed"] = speed is not None
-        self._show_path(what, message, key_of(what), story)
+        self._show(DrawnCall(message, what, key_of(what)), story)
         return len(hops)
 
     def _hops(self, what: Any) -> list[Hop]:
         trace = getattr(self.cluster, "trace", ())
         return hops_of(what, trace, self.frame_store.node_names())
 
-    def _pictures(
+    def _draw_steps(
         self, hops: list[Hop], changes: list[steps.Change], max_looks: int
     ) -> list[Frame]:
         """Return the protocol's own drawing of a path, step by step."""
@@ -467,63 +489,55 @@ class Session:
             return []
         return steps.draw_steps(run.frame_builder, hops, changes, max_looks)
 
-    def _show_path(
-        self,
-        path: Any,
-        message: dict[str, Any],
-        key: int | None = None,
-        story: Story | None = None,
-        began: tuple[float, Collection[str]] | None = None,
-    ) -> None:
-        """Set or clear the animated path in all current and future views."""
+    def _show(self, drawn: DrawnCall, story: Story | None = None) -> None:
+        """Make a picture the present one, in all current and future views."""
         with self._lock:
-            self.path = path
-            self.call = None
-            self._began = began
-            self.frame_store.key = key
-            has_route = story is not None and bool(story.forward)
-            moved = self.frame_store.make_room(has_route)
+            self.frame_store.key = drawn.key
+            moved = self.frame_store.make_room(bool(story and story.forward))
             if story is not None:
-                message = message | self._draw_story(story)
-            number = self._playing["number"] + 1
-            label = "" if key is None else f"key {short(key, self._id_bits)}"
-            self._playing = {**message, "number": number, "key": label}
-            self._playing["key_at"] = None if key is None else key / 2**self._id_bits
+                drawn = self._with_story(drawn, story, self.frame_store.film.scene())
+            self._latest = self._numbered(drawn)
+            self._calls.put(self._latest)
             self.broadcast(self.frame_store.places_message(moved))
-            self._tell_changes()
-            self.broadcast(self._playing)
+            self.broadcast(self._latest.message)
 
-    def _draw_story(self, story: Story) -> dict[str, Any]:
-        """Return the sentence, the figure and the route, for a ``play`` message."""
+    def _numbered(self, drawn: DrawnCall) -> DrawnCall:
+        """Return a picture with the number by which a view knows it, and its key."""
+        more: dict[str, Any] = {"number": next(self._pictures), "key": ""}
+        if drawn.key is not None:
+            more["key"] = f"key {short(drawn.key, self._id_bits)}"
+            more["key_at"] = drawn.key / 2**self._id_bits
+        return drawn._replace(message=drawn.message | more)
+
+    def _with_story(self, drawn: DrawnCall, story: Story, scene: Scene) -> DrawnCall:
+        """Return a picture with the sentence, the figure and the route of its story."""
+        message = drawn.message | {"sentence": story.sentence}
         if not (story.forward or story.cost.parts):  # a window of messages
-            return {"sentence": story.sentence}
+            return drawn._replace(message=message)
         director = self.controller.director
         description = director.description if director else Description()
-        scene = self.frame_store.film.scene()
         graph = overlay_of(scene, is_bare=True)
         graph.graph["id_bits"] = self._id_bits
         hints = chain([description.layout], (kind for *_, kind in scene.edges))
         figure = draw_figure(story, graph, hints, self.frame_store.layout, scene)
-        self.call = Call(story, description, figure=figure)
         route = route_of(story, len(scene.nodes))._asdict() if story.forward else None
-        return {"sentence": story.sentence, "figure": figure.parts(), "route": route}
+        message |= {"figure": figure.parts(), "route": route}
+        call = Call(story, description, figure=figure)
+        return drawn._replace(message=message, call=call)
 
-    def _tell_changes(self) -> None:
-        """Tell the views how the cluster has changed since the call that they show."""
-        since = ""
-        if self.call is not None and self._began is not None:
-            scene = self.frame_store.film.scene()
-            states = {name: node.state for name, node in scene.nodes.items()}
-            since = changes_since(*self._began, states, scene.notes.values())
-            self.call = self.call._replace(since=since)
-        if since != self._state.get("since", ""):
-            self._state["since"] = since
-            self.broadcast({"type": "about", "changes": {"since": since}})
-
-    @property
-    def pictures(self) -> list[Frame]:
-        """The protocol's drawing of the path that is played, see `steps.draw_steps`."""
-        return list(self._playing.get("pictures", ()))
+    def call_at(self, at_s: float | None) -> DrawnCall:
+        """Return the picture of the call at a time of the run, or at present."""
+        with self._lock:
+            is_played = self._latest.alive is None and self._latest.path is not None
+            if at_s is None or is_played or at_s >= self.frame_store.film.span()[1]:
+                return self._latest
+            drawn = self._calls.at(at_s)
+        if drawn.is_over_at(at_s) or drawn.path is None:
+            return drawn if drawn.is_over_at(at_s) else cleared(at_s)
+        hops = [hop for hop in self._hops(drawn.path) if hop.at_s + hop.took_s <= at_s]
+        pictures = drawn.message["pictures"]
+        message = {"pictures": [x for x in pictures if x.number <= len(hops)]}
+        return DrawnCall(message, hops or None, drawn.key)
 
     def relayout(self, layout: str | None = None) -> None:
         """Recompute the layout for every view, switching to `layout` if given."""
@@ -576,22 +590,27 @@ class Session:
         desk = self.controller
         follower = desk.director.follower if desk.director else None
         for outcome in desk.take_outcomes():
-            desk.history.append(HistoryLine(outcome.ended_s, outcome.text, outcome.ok))
+            text = without_reach(outcome.text)
+            desk.history.append(HistoryLine(outcome.ended_s, text, outcome.ok))
         if follower is not None:
             self._follow(follower)
         self._tell_silent_call()
+        if self._threads and self._undrawn() and self._new_calls.admit():
+            self._draw_earlier(most=1)
 
-    def silent_line(self) -> str:
-        """Return the line on the latest call, if that has sent nothing."""
-        return str(self._state.get("silent", ""))
+    def silent_line(self, at_s: float | None = None) -> str:
+        """Return the line on the latest call, if that had sent nothing by a time."""
+        is_later = at_s is not None and at_s < self._state.get("silent_s", 0.0)
+        return "" if is_later else str(self._state.get("silent", ""))
 
     def _tell_silent_call(self) -> None:
         director = self.controller.director
         line = director.silent_line() if director else ""
         with self._lock:
             if line != self.silent_line():
-                self._state["silent"] = line
-                self.broadcast({"type": "about", "changes": {"silent": line}})
+                changes = {"silent": line, "silent_s": director and director.silent_s}
+                self._state |= changes
+                self.broadcast({"type": "about", "changes": changes})
 
     def _follow(self, follower: Follower) -> None:
         """Poll an operation until it is complete, which ends the hosts' logging."""
@@ -622,20 +641,50 @@ class Session:
             self._followed = follower, now_s, shown
             return
         self._report = report
-        summary = messages.operation_message(follower, report)
-        state = follower, summary["cost"], report.is_complete, report.story.sentence
+        story = report.story
+        cost = messages.operation_message(follower, report)["cost"]
+        state = follower, cost, report.is_complete, story.sentence
         self._followed = follower, now_s, state
-        self._operations += follower is not before
         if state == shown or follower is self._dismissed:
             return
+        self._show(self._draw_operation(follower, report), story)
+
+    def _draw_operation(self, follower: Follower, report: Report) -> DrawnCall:
         hops = report.hops
         message = messages.play_message(hops, None, follower.title, step=False)
         most = steps.MAX_LOOKS if report.is_complete else MAX_LOOKS_SO_FAR
-        message["pictures"] = self._pictures(hops, report.changes, most)
-        message |= summary | {"operation": self._operations}
-        began = follower.operation.began_s, follower.operation.alive
+        message["pictures"] = self._draw_steps(hops, report.changes, most)
+        if not hops:
+            builder = self.controller.run.frame_builder
+            message["pictures"] = steps.draw_without_operation(builder)
+        message |= messages.operation_message(follower, report)
+        number = self._operations.setdefault(follower, next(self._pictures))
+        message["operation"] = number
+        if report.is_complete:
+            self._settled.add(follower)
         key = key_of(report.lookup)
-        self._show_path(hops or None, message, key, report.story, began)
+        return DrawnCall(message, hops or None, key, alive=follower.operation.alive)
+
+    def _earlier(self) -> list[Follower]:
+        director = self.controller.director
+        return director.earlier_followers() if director else []
+
+    def _undrawn(self) -> list[Follower]:
+        """Return the calls that a later one replaced before they were drawn whole."""
+        return [call for call in self._earlier() if call not in self._settled]
+
+    def _draw_earlier(self, most: int | None = None) -> None:
+        """Draw those calls for their own moments, without showing them."""
+        with self._feed_lock:
+            for follower in [] if self.has_ended else self._undrawn()[:most]:
+                self._settled.add(follower)
+                report = follower.report()
+                drawn = self._draw_operation(follower, report)
+                with self._lock:
+                    scene = self.frame_store.film.scene(drawn.message["ended_s"])
+                    drawn = self._numbered(self._with_story(drawn, report.story, scene))
+                    self._calls.put(drawn)
+                    self.broadcast({"type": "earlier", "call": drawn.message})
 
     def recall_operation(self) -> None:
         """Show the latest operation, although it began before this session."""
@@ -666,6 +715,12 @@ class Session:
             and {"titles": menu.titles, "topics": menu.topics, "current": menu.current},
         }
 
+    def _now_s(self) -> float:
+        """Return the time of the run, also of a cluster that has closed."""
+        if self.controller.run is None:
+            return self.frame_store.film.span()[1]
+        return float(self.controller.run.carrier.now())
+
     def _has_new_feed(self, ended: Any) -> bool:
         """Return whether a rewind or a cluster switch replaced the ended feed."""
         with self._feed_lock:
@@ -676,14 +731,14 @@ class Session:
 
     def _clear_if_renamed(self, frames: list[Frame]) -> None:
         """Clear a call that was cut short, or lost a node, when nodes were renamed."""
-        if self._began is None or self._report is None:
+        if self._latest.alive is None or self._report is None:
             return
         story = self._report.story
         renamed = {name for frame in frames for name in frame.gone}
-        renamed = renamed.intersection(self._began[1])
+        renamed = renamed.intersection(self._latest.alive)
         on_route = {story.origin, *(message.target for message in story.messages)}
         if renamed & on_route or (renamed and not self._report.is_complete):
-            self._show_path(None, NO_PATH)
+            self._show(cleared(frames[-1].at_s))
 
     def _store_frames(self, feed: Any, frames: list[Frame]) -> None:
         if not frames:
@@ -697,5 +752,3 @@ class Session:
                 self.broadcast(self.frame_store.append(frames, now_s))
                 if any(frame.gone for frame in frames):
                     self._clear_if_renamed(frames)
-                if self.call and any(frame.notes or frame.nodes for frame in frames):
-                    self._tell_changes()

@@ -209,6 +209,7 @@ class Film {
       gone += 1;
     }
     this.frames.splice(0, gone);
+    this.isShortened = true;
     this.keys = [];
   }
 

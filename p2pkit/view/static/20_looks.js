@@ -186,6 +186,11 @@ class Looks {
     return this.byColor.get(color);
   }
 
+  // The legend of the moving dots.
+  messageRows() {
+    return Object.keys(this.messages).map((label) => [`${this.message(label).shape} small`, this.message(label).color, label]);
+  }
+
   // Rows of [mark, color, text].
   legend(scene, settings) {
     // A protocol's words for the parts in its own operation do not fit an attack.

@@ -30,12 +30,14 @@ class Actions {
   constructor(view) {
     this.view = view;
     this.menus = [];
+    this.inputs = new Map(); // action -> its inputs, in the order of its fields
     this.where = make("p", { className: "p2p-note" });
     this.element = section("Actions", true, ...(view.about.actions ?? []).map((action) => this.form(action)), this.where);
   }
 
   form({ name, label, help, fields }) {
     const inputs = fields.map((field) => this.input(field, `${label}: ${field.name.replaceAll("_", " ")}`));
+    this.inputs.set(name, inputs);
     const submit = (event) => {
       event.preventDefault();
       if (!inputs.every((input) => input.reportValidity())) return;
@@ -61,6 +63,17 @@ class Actions {
     return select;
   }
 
+  // The form of an action for the whole cluster has the values that the cluster last accepted.
+  showValues({ name, fields }, form) {
+    const inputs = this.inputs.get(name);
+    if (!inputs || !hasChanged(inputs, form)) return;
+    fields.forEach((field, i) => {
+      const value = String(form?.values[field.name] ?? field.default ?? "");
+      if (field.type === "boolean") inputs[i].checked = value.toLowerCase() === "true";
+      else if (value || !inputs[i].options) inputs[i].value = value;
+    });
+  }
+
   async run(action, values) {
     const { view } = this, { latest } = view.film, alive = latest.names("alive").filter((name) => !latest.isAttacker(name));
     const node = view.selection.node ?? alive[Math.floor(Math.random() * alive.length)];
@@ -76,6 +89,7 @@ class Actions {
     const atNode = about.actions?.filter((one) => one.at_node ?? true).map((one) => one.label) ?? [];
     const which = atNode.length === about.actions?.length ? "These run" : `${atNode.join(", ")} ${atNode.length > 1 ? "run" : "runs"}`;
     setText(this.where, atNode.length ? `${which} at ${selection.node ?? "the selected node, or else at a random one"}.` : "");
+    for (const action of about.actions ?? []) this.showValues(action, about.forms?.[action.name]);
     const names = this.menus.length ? film.latest.names() : [];
     if (hasChanged(this, names)) for (const menu of this.menus) fillChoice(menu, names.map((one) => [one, one]), menu.value || names.at(-1));
   }
@@ -90,7 +104,8 @@ class History {
   }
 
   update() {
-    const { history = [], can } = this.view.about;
+    const { about: { can, history: all = [] }, isPresent, moment } = this.view;
+    const history = isPresent ? all : all.filter(({ at_s }) => at_s <= moment);
     this.element.hidden = !history.length && this.code.hidden;
     this.list.hidden = !history.length;
     if (!hasChanged(this, [history, can])) return;
@@ -122,7 +137,11 @@ class History {
 class Conditions {
   constructor(view) {
     this.view = view;
-    const command = (name, unit = 1) => (value) => view.command(name, { value: value / unit });
+    const command = (name, unit = 1) => async (value) => {
+      if ((await view.command(name, { value: value / unit })).ok) return;
+      this.shown = null; // the sliders go back to what the cluster has
+      this.update();
+    };
     this.loss = slider("Packet loss", 100, 1, (value) => `${value} %`, command("loss", 100));
     this.latency = slider("Latency", 500, 5, (ms) => `${ms} ms`, command("latency", 1000));
     this.churn = slider("Churn", 60, 1, (rate) => `${rate}/min`, command("churn"));

@@ -20,9 +20,10 @@ class Timeline {
     this.said = make("span", { className: "p2p-now" });
     this.rewind = button("Rewind here", "Take the cluster back to this moment, and go on from there", () => view.rewind(view.moment));
     this.live = button("Live", "Return to the present", () => { view.player.rest(); view.toPresent(); }, { className: "p2p-live" });
+    this.start = make("span", { className: "p2p-note" });
     const track = make("div", { className: "p2p-track" }, this.input, this.ticks);
     this.element = make("div", { className: "p2p-bar p2p-time", role: "group", "aria-label": "Time" },
-      this.play, this.back, step, this.speeds, track, this.said, this.rewind, this.live);
+      this.play, this.back, step, this.speeds, this.start, track, this.said, this.rewind, this.live);
   }
 
   get hasClock() { return this.view.about.can.includes("run"); }
@@ -121,6 +122,9 @@ class Timeline {
     const now = isLive ? precise(last_s) : `${precise(moment)} of ${seconds(last_s)}`;
     input.setAttribute("aria-valuetext", now);
     setText(this.said, now);
+    const lacksStart = about.missing_s > 0 || film.isShortened;
+    setText(this.start, lacksStart ? `Begins at ${seconds(film.first_s)}; earlier moments were not kept.` : "");
+    this.start.hidden = !lacksStart;
     setText(this.play, this.isMoving ? "Pause" : "Play");
     this.play.title = isLive && this.hasClock ? "Run or stop virtual time" : "Play or pause the picture";
     this.live.hidden = !about.live;

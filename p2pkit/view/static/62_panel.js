@@ -70,8 +70,9 @@ class Panel {
     if (hadFocus) (this.buttons.querySelector("button") ?? this.title).focus();
   }
 
-  button(name, text, title, args) {
+  button(name, text, title, args, input) {
     return this.view.about.can.includes(name) && button(text, title, async () => {
+      if (input && !input.reportValidity()) return;
       await this.view.command(name, typeof args === "function" ? args() : args);
       this.refresh();
     }, { className: `p2p-do-${name}` });
@@ -94,12 +95,12 @@ class Panel {
     setText(this.title, `Link between ${a} and ${b}`);
     setText(this.facts, !fault ? "" : fault.latency_s === null ? "This link is cut." : `This link has a latency of ${milliseconds(fault.latency_s)}.`);
     this.setButtons([a, b], () => {
-      const latency = make("input", { type: "number", min: 0, max: 10000, value: 500, "aria-label": "Latency of this link in ms" });
+      const latency = make("input", { type: "number", required: true, step: "any", min: 0, max: 10000, value: 500, "aria-label": "Latency of this link in ms" });
       return [
         this.button("link", "Cut", "Drop everything between these two nodes", { a, b, cut: true }),
         this.button("link", "Restore", "Remove this link's fault", { a, b }),
         this.view.about.can.includes("link") && make("span", { className: "p2p-row" },
-          this.button("link", "Slow", "Set the latency of this link", () => ({ a, b, latency_s: latency.value ? latency.value / 1000 : "" })), "to", latency, "ms"),
+          this.button("link", "Slow", "Set the latency of this link", () => ({ a, b, latency_s: latency.value / 1000 }), latency), "to", latency, "ms"),
       ];
     });
   }

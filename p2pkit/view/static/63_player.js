@@ -1,5 +1,6 @@
 // Player: a path on the overlay, step by step or in its own time, with a caption for each step.
 
+import { changesSince } from "./modules/calls.js";
 import { costDetails, costText, dimOthers, styleOf } from "./modules/operation.js";
 import { closePacket, openPacket } from "./modules/packet.js";
 import { lostAt } from "./modules/partition.js";
@@ -24,6 +25,7 @@ class Player {
     this.view = view;
     this.hops = [];
     this.path = []; // the hops that are drawn, with their times on the page's clock
+    this.momentStep = null; // the step at which the time slider stands, if that is within the call
     this.pictures = new Pictures();
     this.involved = new Set();
     this.counter = make("span", { className: "p2p-badge" });
@@ -48,13 +50,22 @@ class Player {
   // Whether the operation has yet to return.
   get isPending() { return this.cost?.result_s === null; }
 
-  get hasPackets() { return this.isFollowing && this.view.about.can.includes("hop"); }
+  get hasPackets() { return this.isFollowing && this.message === this.view.played && this.view.about.can.includes("hop"); }
 
   // Other traffic would hide the picture of an operation, and is of another time than its steps.
-  get hidesTraffic() { return !this.isAtRest || (this.hops.length > 0 && (this.view.figure.isShown || this.pictures.isOfOperation) && this.view.isLive); }
+  // But after a fault, the reader of a demo wants to see how its nodes react.
+  get hidesTraffic() {
+    const { figure, isLive, about } = this.view, isOvertaken = this.since && about.can.includes("work");
+    return !this.isAtRest || (this.hops.length > 0 && (figure.isShown || this.pictures.isOfOperation) && isLive && !isOvertaken);
+  }
 
   // The sentence, with what has happened to the cluster since, and a later call that sent nothing.
-  get summary() { return [this.sentence, this.cost && this.view.about.since, this.cost && this.view.about.silent].filter(Boolean).join(" "); }
+  get summary() {
+    if (this.momentStep === null) return [this.sentence, this.since, this.cost && this.view.silentLine].filter(Boolean).join(" ");
+    const { origin, title = "The path", returned_s, outcome } = this.message;
+    if (returned_s !== null && returned_s <= this.view.moment) return `${outcome} Its messages go on.`;
+    return `${origin ? `${origin}'s ` : ""}${title} is under way. ${this.hops[this.momentStep - 1]?.caption ?? ""}`.trim();
+  }
 
   // The hop that the reader has stepped to or points at.
   get current() { return this.hops[(this.pointed ?? (this.isStepping ? this.count : 0)) - 1]; }
@@ -65,6 +76,7 @@ class Player {
   // The step that the whole picture shows: the last one that has arrived, with all before it.
   get shownStep() {
     if (!this.hops.length) return null;
+    if (this.momentStep !== null) return this.momentStep;
     if (this.isStepping) return this.count;
     const moving = this.path.findIndex((hop) => hop.moving && hop.ok);
     return moving < 0 ? null : moving;
@@ -73,25 +85,61 @@ class Player {
   // The time of the run at that step.
   get at_s() {
     const step = this.shownStep, hop = this.hops[step - 1];
-    return step === null ? null : hop ? hop.at_s + (hop.ok ? hop.took_s : 0) : this.hops[0].at_s;
+    return step === null || this.momentStep !== null ? null : hop ? hop.at_s + (hop.ok ? hop.took_s : 0) : this.hops[0].at_s;
   }
 
   // The protocol's drawing of that step; null if the scene's own looks apply.
   get picture() {
-    const { pictures, view } = this;
+    const { pictures } = this;
     if (!this.isAtRest) return pictures.at(this.shownStep);
-    if (!pictures.isOfOperation) return null;
-    return pictures.at(view.settings.at_s === null ? Infinity : pictures.stepAt(view.settings.at_s));
+    return pictures.isOfOperation ? pictures.outcome : null;
   }
 
   // Ends a replay or the stepping, for the time slider to take over.
   rest() {
-    if (!this.isAtRest) this.show(this.hops.length, false, false);
+    if (!this.isAtRest && this.momentStep === null) this.show(this.hops.length, false, false);
+  }
+
+  // Shows the call as far as it had come at the moment of the slider; all of it for null.
+  seek(step) {
+    if (step === this.momentStep) return;
+    this.show(step ?? this.hops.length, false, false);
+    this.setMomentStep(step);
+    this.say(this.count);
+  }
+
+  // Before its end, neither the result of a call nor its cost is known.
+  setMomentStep(step) {
+    if (step === this.momentStep) return;
+    this.momentStep = step;
+    const { view, message: { route } } = this;
+    this.route = route && new Route(route, step);
+    this.costLine.hidden = !this.cost || step !== null;
+    view.figure.bar.style.visibility = step === null ? "" : "hidden";
+    view.changed.all = true;
+  }
+
+  // Follows the scene; the names in the sentence have their nodes' colors.
+  update() {
+    const { view, since: before } = this;
+    this.since = this.message ? changesSince(this.message, view.frozen ?? view.film.latest) : "";
+    if (this.since && this.since !== before) this.rest(); // a step shows the past, which would hide the news
+    this.say(this.count);
+  }
+
+  replayOnce() {
+    // In virtual time, the reader delivers and drops an operation's messages as they come.
+    const isDelivered = this.isGrowing && (this.message.is_action || this.isPending) && this.view.timeline.hasClock;
+    if (!this.isReplayed && !isDelivered && !this.isStepping && !(this.route && prefersStill())) this.begin();
   }
 
   // A path without hops clears the last one. With a cost it is an operation's messages, which
-  // grow until it is complete.
-  play({ hops, speed, has_speed, title, step, key, key_at, cost, pictures, sentence, figure, route, operation, is_action, is_attack, notes = [], is_complete = true }) {
+  // grow until it is complete. Only news is replayed.
+  play(message, isNews) {
+    const { hops, speed, has_speed, title, step, key, key_at, cost, pictures, sentence, figure, route, operation, is_action, is_attack, notes = [], is_complete = true } = message;
+    this.setMomentStep(null);
+    this.message = message;
+    this.since = changesSince(message, this.view.frozen ?? this.view.film.latest);
     const { view } = this, isNew = !operation || operation !== this.operation;
     const stepped = step ? 0 : !isNew && this.isStepping ? Math.min(this.count, hops.length) : null;
     const beganAt = !isNew && this.isBusy ? this.beganAt : null;
@@ -109,17 +157,15 @@ class Player {
     this.element.hidden = !hops.length && !cost;
     this.costLine.hidden = !cost;
     this.packetButton.hidden = !this.hasPackets;
-    if (isNew && operation && !is_action && view.about.live) view.say(""); // it was about something earlier
+    if (isNews && isNew && operation && !is_action && view.about.live) view.say(""); // it was about something earlier
     if (isNew) closePacket(this.view);
     const [amount, ...bytes] = cost ? costText(cost, is_complete).split(/(?=;)/) : [""];
     this.costLine.replaceChildren(amount, make("span", {}, ...bytes));
     this.costLine.title = cost && is_complete ? costDetails(is_attack ? { ...cost, result_s: null } : cost, notes) : "";
     this.show(stepped ?? hops.length, false, stepped !== null);
     view.figure.load(figure ?? null);
-    // In virtual time, the reader delivers and drops an operation's messages as they come.
-    const isDelivered = !is_complete && (is_action || this.isPending) && view.timeline.hasClock;
     if (beganAt) this.begin(beganAt);
-    else if (!this.isReplayed && !isDelivered && !this.isStepping && !(route && prefersStill())) this.begin();
+    else if (isNews) this.replayOnce();
     this.openDiagram(hops.length > 0 && !isNew && !this.diagram.element.hidden);
     view.drawing.isUnpainted = true; // painted in the next frame, after the fills
     this.view.wake();
@@ -175,6 +221,7 @@ class Player {
     const step_ms = Math.min(ROUTE_STEP_MS, ROUTE_MS / this.hops.length);
     const timing = (hop, place) => (this.route && !this.hasSpeed ? [place * step_ms, Math.max(step_ms, SHORTEST_HOP_MS)]
       : [(1000 * (hop.at_s - first_s)) / this.speed, Math.max((1000 * hop.took_s) / this.speed, SHORTEST_HOP_MS)]);
+    this.setMomentStep(null);
     this.caption.removeAttribute("role"); // a screen reader could not keep up
     this.path = this.hops.map((hop, place) => {
       const [after_ms, lasts_ms] = timing(hop, place);
@@ -199,6 +246,7 @@ class Player {
 
   show(count, moves, isStepping = true) {
     const now = performance.now();
+    this.setMomentStep(null);
     this.caption.setAttribute("role", "status");
     this.path = this.hops.slice(0, count).map((hop, place) => this.drawn(hop, moves && place === count - 1 ? now : now - 1e6, 400));
     for (const hop of this.path) hop.moving = hop.began === now;
@@ -211,7 +259,7 @@ class Player {
     const step = this.pointed ?? count, hop = this.hops[step - 1];
     this.count = count;
     setText(this.counter, this.hops.length ? `${this.title}: step ${step} of ${this.hops.length}` : this.title ?? "");
-    const tellsResult = this.sentence && !this.pointed && (this.isAtRest || (this.route && !this.isStepping));
+    const tellsResult = this.sentence && !this.pointed && (this.isAtRest || this.momentStep !== null || (this.route && !this.isStepping));
     writeSentence(this.caption, tellsResult ? this.summary : hop ? hop.caption || `${hop.source} to ${hop.target}` : "", this.view);
     this.view.figure.mark();
   }
@@ -335,10 +383,15 @@ class Player {
     return this.hops.length ? [["line", looks.colors.roles.useful, "route"], ...others] : others;
   }
 
-  // In every view of the cluster, and in those that open later.
+  // The latest call is cleared in every view of the cluster, and in those that open later.
   clear() {
+    const { view, message } = this;
+    if (message === view.played) {
+      view.played = { hops: [], number: message.number };
+      view.port.send({ type: "clear" });
+    }
+    if (!view.isPresent) view.drawnCalls.forget(message);
     this.play({ hops: [] });
-    this.view.holder.focus();
-    this.view.port.send({ type: "clear" });
+    view.holder.focus();
   }
 }

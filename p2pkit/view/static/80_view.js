@@ -1,6 +1,7 @@
 // View: one overlay in one element. It keeps the film, so time can be scrubbed without
 // a request; it sends what was clicked to its port, and receives frames from it.
 
+import { Calls, stepAt } from "./modules/calls.js";
 import { CodeView } from "./modules/code.js";
 import { GuestView } from "./modules/guest.js";
 import { Guide } from "./modules/guide.js";
@@ -52,7 +53,7 @@ class View {
     if (message.code || this.code) return (this.code ??= new CodeView(this)).receive(message);
     if (this.guide && message.type !== "reply") return this.guide.hold(message);
     if (message.guide && this.guide === undefined) return (this.guide = new Guide(this, message)).show(); // null after it
-    const handlers = { hello: "onHello", frames: "onFrames", set: "onSet", reply: "onReply", play: "onPlay", places: "onPlaces", about: "onAbout", ended: "onEnded", lost: "onLost", silence: "onSilence" };
+    const handlers = { hello: "onHello", frames: "onFrames", set: "onSet", reply: "onReply", play: "onPlay", earlier: "onEarlier", places: "onPlaces", about: "onAbout", ended: "onEnded", lost: "onLost", silence: "onSilence" };
     if (message.type in handlers && message.type !== "frames") this.pace.attend();
     if (message.from !== this.me && message.type in handlers) this[handlers[message.type]](message);
   }
@@ -76,6 +77,8 @@ class View {
     this.frozen = this.stepped = null;
     Object.assign(this.settings, message.settings);
     this.say("");
+    this.drawnCalls = new Calls(message.calls);
+    this.drawnCalls.put(message.play);
     this.onPlay(message.play);
     if (this.stage) {
       this.saySilentCall();
@@ -130,7 +133,14 @@ class View {
   onPlay(message) {
     if (message.number === this.played?.number) return;
     this.played = message;
-    if (this.stage) this.player.play(message);
+    this.drawnCalls.put(message);
+    this.playedAt_s = this.settings.at_s;
+    if (this.stage) this.followCall(true);
+  }
+
+  onEarlier({ call }) {
+    this.drawnCalls?.put(call);
+    if (this.stage) this.followCall();
   }
 
   onPlaces({ places, is_free, may_split }) {
@@ -156,19 +166,19 @@ class View {
     Object.assign(this.colors, changes.message_colors);
     if (!this.stage) return;
     const outcome = changes.history?.at(-1);
-    if (outcome?.keep === null) this.say(outcome.text, !outcome.ok);
+    if (outcome?.keep === null && this.isPresent) this.say(outcome.text, !outcome.ok);
     if (changes.error) this.say(changes.error, true);
     if (changes.speed) this.timeline.speed = changes.speed;
     if ("flights" in changes || "now_s" in changes) this.pulses.setFlights(this.about);
-    if (changes.since) this.player?.rest(); // a step shows the past, which would hide the news
+    if ("forms" in changes) this.actions.update();
     if ("silent" in changes && wasSilent && this.said === wasSilent) this.say("");
     if (changes.silent) this.saySilentCall();
-    if ("is_running" in changes || "since" in changes || "silent" in changes) this.chrome();
+    if ("is_running" in changes || "silent" in changes) this.chrome();
     this.wake();
   }
 
   saySilentCall() {
-    if (this.about.silent && !this.player.cost) this.say(this.about.silent); // else it follows the sentence
+    if (this.silentLine && !this.player.cost) this.say(this.silentLine); // else it follows the sentence
   }
 
   onEnded({ text }) {
@@ -271,6 +281,8 @@ class View {
   // --- the scene that is shown -----------------------------------------------------
 
   get isLive() { return this.settings.at_s === null && !this.settings.paused; }
+  get isPresent() { return this.settings.at_s === null || this.settings.at_s >= this.timeline.last_s; }
+  get silentLine() { return this.isPresent || this.moment >= this.about.silent_s ? this.about.silent : ""; }
   get scene() { return this.stepped ?? this.frozen ?? this.film.latest; }
   get moment() { return this.settings.at_s ?? this.frozen?.at_s ?? this.timeline.last_s; }
 
@@ -291,17 +303,36 @@ class View {
   // Follows the settings.
   follow() {
     if (!this.stage) return;
-    if (this.followed_s !== undefined && this.followed_s !== this.settings.at_s) this.player.rest();
+    if (this.followed_s !== undefined && this.followed_s !== this.settings.at_s) {
+      this.player.rest();
+      if (!this.isPresent) this.say(""); // it was about another moment
+    }
     this.followed_s = this.settings.at_s;
     if (this.isLive) this.frozen = this.timeline.playing = null;
     else if (this.settings.at_s === null) this.frozen ??= this.film.latest.copy();
     else if (!this.timeline.playing) this.frozen = this.film.sceneAt(this.settings.at_s);
+    this.followCall();
     this.changed.all = true;
     this.selection = this.selected();
     this.figure.update();
     this.panel.open();
     this.chrome();
     this.wake();
+  }
+
+  // Shows the call of the moment, up to the step that it had reached by then.
+  followCall(isNews = false) {
+    const { played, player, settings: { at_s, paused } } = this;
+    if (paused && at_s === null && player.message) return; // the picture is frozen as it was
+    // A path that the user has just asked for is shown, whatever the moment.
+    const isAskedFor = !played.operation && played.hops.length > 0 && this.playedAt_s === at_s;
+    const isLatest = this.isPresent || isAskedFor;
+    const message = isLatest ? played : this.drawnCalls.at(at_s);
+    if (message !== player.message) {
+      player.play(message, isLatest && isNews);
+      this.changed.all = true;
+    }
+    player.seek(isLatest ? null : stepAt(message, at_s));
   }
 
   // While the recording plays: applies the frames up to a moment.
@@ -311,6 +342,7 @@ class View {
       this.take(frame);
     }
     this.settings.at_s = this.followed_s = at_s;
+    this.followCall();
   }
 
   // While a path is replayed or stepped through: shows the overlay as it was at that step.

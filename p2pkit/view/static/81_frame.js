@@ -35,7 +35,7 @@ Object.assign(View.prototype, {
     this.listen();
     this.resume();
     this.say(this.said ?? "");
-    this.player.play(this.played);
+    if (this.isPresent || !this.played.operation) this.player.replayOnce();
     if (!this.said) this.saySilentCall();
     this.guide?.update();
     if (this.about.autoplay && this.film.frames.length && !matchMedia("(prefers-reduced-motion: reduce)").matches) this.timeline.loop();
@@ -170,7 +170,7 @@ Object.assign(View.prototype, {
     this.chromeAt = now;
     if (!this.stage) return;
     for (const part of this.parts) part.update();
-    this.player.say(this.player.count); // its names follow the nodes' colors
+    this.player.update(); // its names follow the nodes' colors
     const { ticker, live } = this.about;
     const hints = live ? this.about.hints ?? [] : RECORDING_HINTS;
     if (hasChanged(this.hintList, hints)) this.hintList.replaceChildren(...hints.map((textContent) => make("li", { textContent })));
@@ -189,6 +189,7 @@ Object.assign(View.prototype, {
     const ownCaller = scene.legend.is_of_operation && isOnlyCaller && own.find(([mark, color]) => mark === "dot" && color === callerColor);
     if (ownCaller) ownCaller[0] = "ringed";
     const rows = distinctRows([...own, ...ofRoute.filter(([, , text]) => !(ownCaller && text === "caller"))]);
+    if (!this.guide && !this.player.hidesTraffic) rows.push(...looks.messageRows());
     if (this.joined.size && this.isLive) rows.push(["ring dashed", looks.colors.roles.result, "has just joined"]);
     if (hasChanged(this.legend, rows)) this.legend.replaceChildren(...rows.map(([mark, color, text]) => legendRow({ mark, color, text })));
     if (scene.legend.notes?.length) this.legend.parentElement.classList.add("p2p-with-notes"); // a third line, for good

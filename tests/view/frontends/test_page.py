@@ -2,7 +2,9 @@
 
 import http.client
 import json
+import socket
 import threading
+import time
 from urllib.parse import urlsplit
 
 import pytest
@@ -172,3 +174,15 @@ def test_a_page_on_jupyterhub_says_how_to_reach_it(cluster, monkeypatch, caplog)
 
     with watch(cluster, where="browser", show=False) as view:
         assert f"ssh -L {urlsplit(view.url).port}:" in caplog.text
+
+
+def test_a_dropped_view_serves_until_its_cluster_closes():
+    with Cluster(Kademlia, 4, carrier="virtual", seed=7) as cluster:
+        url = watch(cluster, where="browser", show=False).url
+        address = "127.0.0.1", urlsplit(url).port
+        socket.create_connection(address).close()
+
+    deadline_s = time.monotonic() + 30
+    with pytest.raises(ConnectionError):  # noqa: PT012
+        while time.monotonic() < deadline_s:
+            socket.create_connection(address).close()

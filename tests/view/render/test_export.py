@@ -197,3 +197,18 @@ def test_a_plain_graph_is_written_and_read_back(form, tmp_path):
         assert int(read.nodes[name]["hex_id"], 16) == node_id
     for source, target, kinds in graph.edges.data("kinds"):
         assert tuple(read.edges[source, target]["kinds"].split(",")) == kinds
+
+
+def test_no_arrow_of_a_pyvis_page_hides_another():
+    with Cluster(Chord, 10, carrier="virtual", seed=3) as cluster:
+        view = watch(cluster.wait_ready(), where="still", show=False)
+        cluster.link(loss=0.25)
+        cluster[3].put(b"hello")
+        cluster.advance(20)
+        edges = view.to_pyvis().edges
+
+    steps = [x for x in edges if x["id"].startswith("step-") and not x.get("hidden")]
+    assert len({(x["from"], x["to"]) for x in steps}) < len(steps)
+    assert len({(x["from"], x["to"], str(x.get("smooth"))) for x in steps}) == len(
+        steps
+    )

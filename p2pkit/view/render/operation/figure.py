@@ -190,10 +190,12 @@ def is_styled(settings: Mapping[str, Any]) -> bool:
 def _cost_bar(story: Story) -> str:
     """Return the bytes by part; only the notes if they are not known."""
     cost = story.cost
-    if not cost.parts:
+    if not cost.parts or not story.messages:
         return "".join(note(14, 12, words, anchor="start") for words in story.notes[:1])
     total = _qualified(story, counted(cost.wire_bytes, "byte"))
     packets = f"{counted(cost.packets, 'packet')} on the wire"
+    if (dropped := len(story.messages) - cost.packets) > 0:
+        packets += f", {dropped:,} dropped before"
     if cost.is_estimate:
         packets = "an estimate, without TCP's ACKs"
     elements = [heading(14, 13, total, 15), note(14, 33, packets, anchor="start")]

@@ -158,7 +158,8 @@ export class Drawing {
 
   // The trails of an operation give way to its route; those of the nodes' state stay.
   get hasTrails() {
-    return !(this.view.player.hops.length && this.view.scene.legend.is_of_operation);
+    const { player: { hops, cost }, scene } = this.view;
+    return !((hops.length || cost) && scene.legend.is_of_operation);
   }
 
   get trails() {

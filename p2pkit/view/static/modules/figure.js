@@ -99,11 +99,11 @@ export class Figure {
   // Shows the player's step, the reader's selection, and which nodes are dead by now.
   mark() {
     if (!this.svg) return;
-    const { player, selection, pointed, film, stage } = this.view;
+    const { player, selection, pointed, scene, stage } = this.view;
     const { current } = player;
     const last = player.shownStep ?? Infinity;
     const chosen = [selection.node, stage?.hovered, ...pointed, current?.source, current?.target];
-    const dead = film.latest.names("dead");
+    const dead = scene.names("dead");
     if (!hasChanged(this, [last, current?.number, chosen, dead])) return;
     for (const { classList, dataset } of this.all("[data-hop]")) {
       const step = Number(dataset.step);

@@ -5,7 +5,7 @@
 
 import { paintMoving, trailCurve } from "./decorations.js";
 import { button, make, setText, swatch } from "./dom.js";
-import { closePacket, openPacket, packetBar, wireText } from "./packet.js";
+import { closePacket, openPacket, packetBar } from "./packet.js";
 import { writeSentence } from "./sentence.js";
 
 const { document, matchMedia } = globalThis;
@@ -20,16 +20,10 @@ const SETTINGS = { color_by: "state", size_by: null, kinds: null, paused: false,
 const WITHOUT_PYTHON = "For the full controls, run this guide with p2pkit demo --guided, or in a notebook.";
 const KILL_HINT = "Click a node to kill or restart it, an arrow to open it.";
 
-// The last picture again, if there were messages.
-function costSlides({ slides, cost: { messages, wire_bytes, header_bytes } }) {
-  const which = messages === 1 ? "This message" : `These ${messages} messages`;
-  const text = `${which} took ${wireText(wire_bytes, header_bytes)}.`;
-  return messages ? [{ ...slides.at(-1), text, messages: [], question: null }] : [];
-}
-
 export class Guide {
   constructor(view, hello) {
     Object.assign(this, hello.guide, { view, index: 0, held: { hello } });
+    this.states = new Map(); // name -> its latest state in the cluster's frames
     this.isReaders = false; // whether the reader has taken the controls
     const looks = this.slides.flatMap(({ frame }) => Object.values(frame.looks));
     this.hasKeys = looks.some((look) => look.keys);
@@ -52,10 +46,20 @@ export class Guide {
 
   // Keeps the cluster's state for the hand-over.
   hold(message) {
+    if (message.type === "frames") this.followStates(message.frames);
     if (!HELD_TYPES.includes(message.type)) return;
     this.held[message.type] = message;
     if (this.held.hello.guide) this.update();
     else this.handOver(); // to another cluster
+  }
+
+  // Another tab, or Python, may kill or restart a node.
+  followStates(frames) {
+    for (const { name, state } of frames.flatMap(({ nodes }) => nodes)) this.states.set(name, state);
+    const isStale = this.slides.at(-1).frame.nodes.some(({ name, state }) =>
+      state !== (this.states.get(name) ?? state)
+    );
+    if (isStale && this.isReaders && !this.isWaiting) this.catchUp("A node was killed or restarted elsewhere.");
   }
 
   get isLive() {
@@ -221,10 +225,15 @@ export class Guide {
   }
 
   // The cluster may have changed since the last slide was drawn.
-  async takeControls() {
+  takeControls() {
     this.isReaders = true;
     const text = `Your turn: click a node to kill it, and then press ${this.action}.`;
     this.begin([{ ...this.slide, text, messages: [] }]);
+    this.catchUp(text);
+  }
+
+  async catchUp(text) {
+    this.states.clear();
     const { slides } = this, { value } = await this.view.call("catch_up", {});
     if (!value?.slides.length || this.view.guide !== this || this.slides !== slides) return;
     this.places = value.places;
@@ -253,8 +262,9 @@ export class Guide {
     this.isWaiting = false;
     if (this.view.guide !== this) return;
     if (ok) {
+      this.states.clear();
       this.places = value.places;
-      return this.begin([...value.slides, ...costSlides(value)]);
+      return this.begin(value.slides);
     }
     this.remark = error;
     this.setPlaying(false);

@@ -27,9 +27,4 @@ export class Pictures {
     Object.assign(picture, { at_s: frames[count - 1].at_s + held_s, period_s: [first_s, last_s + held_s] });
     return this.shown = picture;
   }
-
-  // The last step that has happened by a time of the run; -1 before the first.
-  stepAt(at_s) {
-    return this.frames.findLast((frame) => frame.at_s <= at_s)?.number ?? -1;
-  }
 }

@@ -5,32 +5,32 @@ import { make } from "./dom.js";
 const { document, getComputedStyle, Image, XMLSerializer } = globalThis;
 
 const DENSITY = 2; // pixels of a picture for each CSS pixel
-const TITLE_PX = 36; // height of a picture's heading
+const LINE_PX = 24; // height of a line of a picture's heading
 const DOWNLOAD_MS = 60_000; // how long a file's address stays valid
 
-// The heading, the drawing with all its layers, the legend and the caption.
+// The heading, the meters, the drawing with all its layers, the legend and the caption.
 export async function savePicture(view) {
-  const { root, scale } = view, { paper, ink } = view.theme.inks();
-  const parts = [".p2p-stage", ".p2p-foot"].map((selector) => root.querySelector(selector));
+  const { root, scale, player } = view, { paper, ink } = view.theme.inks();
+  const parts = [...root.querySelectorAll(".p2p-meters:not([hidden]), .p2p-stage, .p2p-foot")];
   const boxes = parts.map((part) => part.getBoundingClientRect());
   const wide = Math.max(...boxes.map((box) => box.width));
-  const canvas = make("canvas", {
-    width: DENSITY * wide,
-    height: DENSITY * boxes.reduce((sum, box) => sum + box.height, TITLE_PX * scale),
-  });
-  const context = canvas.getContext("2d");
+  const canvas = make("canvas"), context = canvas.getContext("2d");
+  const font = context.font = `650 ${18 * scale}px system-ui, sans-serif`;
+  const lines = wrapped(context, player.sentence ? player.summary : view.about.title, wide - 28 * scale);
+  const tops = [(lines.length + 0.5) * LINE_PX * scale];
+  for (const box of boxes) tops.push(tops.at(-1) + box.height);
+  Object.assign(canvas, { width: DENSITY * wide, height: DENSITY * tops.at(-1) });
   context.scale(DENSITY, DENSITY);
-  context.fillStyle = ink;
-  context.font = `650 ${18 * scale}px system-ui, sans-serif`;
-  const heading = view.player.route ? view.player.summary : view.about.title;
-  context.fillText(heading, 14 * scale, 26 * scale, wide - 28 * scale);
+  Object.assign(context, { fillStyle: ink, font });
+  lines.forEach((line, i) => context.fillText(line, 14 * scale, (i + 1) * LINE_PX * scale));
   // Canvases first and without waiting, so that they all show one moment.
-  const tops = [TITLE_PX * scale, TITLE_PX * scale + boxes[0].height];
-  for (const layer of parts[0].querySelectorAll("canvas")) {
-    const { left, top, width, height } = layer.getBoundingClientRect();
-    if (!width || !layer.width || !layer.height) continue;
-    context.drawImage(layer, left - boxes[0].left, tops[0] + top - boxes[0].top, width, height);
-  }
+  parts.forEach((part, i) => {
+    for (const layer of part.querySelectorAll("canvas")) {
+      const { left, top, width, height } = layer.getBoundingClientRect();
+      if (!width || !layer.width || !layer.height) continue;
+      context.drawImage(layer, left - boxes[i].left, tops[i] + top - boxes[i].top, width, height);
+    }
+  });
   try {
     const images = await Promise.all(parts.map((part) => toImage(root, part, wide)));
     context.globalCompositeOperation = "destination-over";
@@ -41,6 +41,16 @@ export async function savePicture(view) {
   } catch (error) {
     view.say(`The browser could not make the picture: ${error.message}. Use view.save("now.png") in Python.`, true);
   }
+}
+
+function wrapped(context, text, width) {
+  const lines = [];
+  for (const word of text.split(" ")) {
+    const longer = `${lines.at(-1)} ${word}`;
+    if (lines.length && context.measureText(longer).width <= width) lines[lines.length - 1] = longer;
+    else lines.push(word);
+  }
+  return lines;
 }
 
 export async function saveRecording(view) {
