@@ -15,6 +15,9 @@ from p2pkit.core.description import (
     Stage,
     expect,
 )
+from p2pkit.protocols.wording import listed
+
+MAX_NAMED = 3
 
 SPREAD_TIMEOUT_S = 20.0
 """Maximum seconds that a broadcast may take to reach every node."""
@@ -29,21 +32,20 @@ def await_spread(
     """Wait until a message has reached all running nodes; return a last clause on it.
 
     `reached` returns the names of the nodes reached; `among` limits those awaited. The
-    script fails with the number missing after `SPREAD_TIMEOUT_S`.
+    script fails, and says who is missing, after `SPREAD_TIMEOUT_S`.
     """
     nodes = stage.alive if among is None else among
 
-    def missing() -> int:
+    def missing() -> list[str]:
         names = reached()
-        return sum(node.is_alive and node.name not in names for node in nodes)
+        return [node.name for node in nodes if node.is_alive and node.name not in names]
 
     try:
         yield from stage.until(lambda: not missing(), what, SPREAD_TIMEOUT_S)
     except RequestTimeout:
-        reason = (
-            f"{what} did not reach {missing()} of {len(nodes)} nodes "
-            f"within {SPREAD_TIMEOUT_S:g} s"
-        )
+        names = missing()
+        some = listed(names) if len(names) <= MAX_NAMED else f"{len(names)} nodes"
+        reason = f"{what} did not reach {some} within {SPREAD_TIMEOUT_S:g} s"
         raise RequestTimeout(reason) from None
     return f"it reached all {sum(node.is_alive for node in nodes)} nodes"
 

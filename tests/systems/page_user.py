@@ -1,5 +1,6 @@
 """A user of a demo who has only its page: its forms, its buttons and its picture."""
 
+import re
 import time
 from contextlib import contextmanager
 
@@ -127,7 +128,7 @@ class PageUser(User):
         self.take_picture()
         headline = self.visitor.evaluate("view => view.player.summary")
         assert (without_reach(text).rstrip(".") if ok else "failed") in headline
-        assert headline.count(" reached ") <= 1, headline
+        assert len(re.findall(r"reached (all )?\d", headline)) <= 1, headline
         return text
 
     def table(self, node, title):

@@ -43,6 +43,7 @@ class User:
         self.do("act", action=action, node=node, values=values)
         (outcome,) = self.until(lambda: ended, 90)
         listeners.pop()
+        self.outcome = outcome
         assert outcome.ok == ok, outcome.text
         return outcome.text
 

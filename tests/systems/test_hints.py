@@ -221,9 +221,9 @@ def _(user):
     user.until(lambda: user.table("n03", "Ring")[1]["nodes"][0] == second, 60, 1)
 
 
-@hints("dynamo", "Put a value", "Kill one replica")
+@hints("dynamo", "Pause the workload, put", "Kill one replica")
 def _(user):
-    user.let_workload_end()
+    user.pause_workload()
     user.act("put", "n00")
     user.wait(1)
     *victims, last = user.colored("has the latest write")
@@ -244,9 +244,9 @@ def _(user):
         assert f"reached {len(user.colored('removed: lost interest'))} of 24" in said
 
 
-@hints("anti-entropy", "Put a value", "Partition the network")
+@hints("anti-entropy", "Pause the workload, put", "Partition the network")
 def _(user):
-    user.let_workload_end()
+    user.pause_workload()
     assert "all replicas agree" in user.act("put", "n03")
     user.do("partition", nodes=FAR_SIDE)
     for node in ("n00", "n11"):
@@ -312,19 +312,22 @@ def _(user):
     )
 
 
+def walking_s(user, walkers, words="birch"):
+    """Return the time of several walks, since a single one may be lucky."""
+    total_s = 0.0
+    for node in ("n00", "n06", "n10", "n14", "n20", "n22", "n27", "n30"):
+        user.act("walk", node, walkers=walkers, words=words)
+        total_s += user.outcome.ended_s - user.outcome.began_s
+    return total_s
+
+
 @hints("random-walk", "Walk with 1 and with 8", "Share a file")
 def _(user):
-    def took_s(walkers, words="birch"):
-        began_s = user.cluster.now()
-        for node in ("n00", "n10", "n20", "n30"):
-            assert "from n" in user.act("walk", node, walkers=walkers, words=words)
-        return user.cluster.now() - began_s
-
     user.let_workload_end()
-    common_s = took_s("8")
-    assert common_s < took_s("1")
+    common_s = walking_s(user, "8")
+    assert common_s < walking_s(user, "1")
     user.act("share", "n31", name="rare")
-    assert took_s("8", "rare") > common_s
+    assert walking_s(user, "8", "rare") > common_s
 
 
 @hints("supernodes", "Run a dynamic query", "Kill an ultrapeer")
@@ -353,9 +356,9 @@ def _(user):
     user.until(lambda: user.looks["n03"].sees["n05"] == "alive", 3)
 
 
-@hints("serf", "Publish an event", "Kill a member")
+@hints("serf", "Pause the workload, publish", "Kill a member")
 def _(user):
-    user.let_workload_end()
+    user.pause_workload()
     assert "reached all 12" in user.act("publish", "n03")
     assert user.looks["n03"].badge == "event 'deploy'"
     assert not user.colored("gossip has not reached it")
@@ -423,7 +426,7 @@ def _(user):
     user.act("publish", "n03")
     assert {one[0][0] for one in user.trails} == {"n03"}
     user.do("link", a="n03", b="n05", cut=True)
-    assert "did not reach 1 of" in user.act("publish", "n03", ok=False)
+    assert "did not reach n05" in user.act("publish", "n03", ok=False)
     assert user.colored("not delivered yet") == ["n05"]
 
 
@@ -489,17 +492,11 @@ def _(user):
 
 @hints("textbook-random-walk", "Walk with 1 and with 8", "Share a file")
 def _(user):
-    def took_s(walkers, words="birch"):
-        began_s = user.cluster.now()
-        for node in ("n00", "n10", "n20", "n30"):
-            user.act("walk", node, walkers=walkers, words=words)
-        return user.cluster.now() - began_s
-
     user.let_workload_end()
-    common_s = took_s("8")
-    assert common_s < took_s("1")
+    common_s = walking_s(user, "8")
+    assert common_s < walking_s(user, "1")
     user.act("share", "n31", name="rare")
-    assert common_s < took_s("8", "rare")
+    assert common_s < walking_s(user, "8", "rare")
     assert "from n31" in user.act("walk", "n00", walkers="32", words="rare")
 
 

@@ -112,7 +112,8 @@ DESCRIPTIONS = {
         summary="Each round, every node compares its replica with a random peer's and "
         "they exchange what differs, so a write reaches all in O(log n) rounds.",
         hints=(
-            "Put a value and count the rounds until all replicas agree.",
+            "Pause the workload, put a value, and count the rounds until all replicas "
+            "agree.",
             "Partition the network, write the same key on both sides, then heal it.",
         ),
         actions=(put, get, delete),

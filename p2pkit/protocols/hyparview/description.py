@@ -60,7 +60,8 @@ DESCRIPTIONS = {
         "larger passive view replaces neighbors that fail.",
         hints=(
             "Broadcast a message and follow the flood.",
-            "Kill a neighbor of the selected node: a passive peer becomes active.",
+            "Kill a neighbor of a node, and select that node again: a passive peer "
+            "becomes active.",
         ),
         actions=(broadcast,),
         scene=Scene(

@@ -234,7 +234,7 @@ DESCRIPTIONS = {
         summary="User events and queries ride on SWIM's gossip and reach every member "
         "within a few rounds.",
         hints=(
-            "Publish an event and watch it spread.",
+            "Pause the workload, publish an event, and watch it spread.",
             "Kill a member, then run a query and count the responses.",
         ),
         actions=(publish, query, ping),

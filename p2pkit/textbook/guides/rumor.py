@@ -206,6 +206,8 @@ def start_a_rumor(stage: Stage, sent: list[Sent]) -> Script:
     yield from story.publish(origin)
     yield story.slide(f"{origin} starts the rumor.")
     yield from story.tell_rounds(MAX_TOLD_ROUNDS)
+    # The cost that follows is of all rounds, also those that had no slide.
+    yield story.slide("Here is what all its rounds cost.")._replace(sent=list(sent))
 
 
 GUIDE = Guide(

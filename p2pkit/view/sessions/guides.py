@@ -113,7 +113,7 @@ def cost_slides(desk: Controller, slides: Sequence[DrawnSlide]) -> list[DrawnSli
     )
     links = Counter((message.source, message.target) for message in sent)
     arrows = [
-        Trail(ends, f"{count} times" * (count > 1), "purple")
+        Trail(ends, f"{count} times" * (count > 1), "gray")
         for ends, count in links.items()
     ]
     last = slides[-1]

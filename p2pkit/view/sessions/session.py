@@ -24,7 +24,7 @@ from p2pkit.scenes import steps
 from p2pkit.scenes.following import Follower, Report
 from p2pkit.scenes.path_story import story_of_path
 from p2pkit.scenes.story import Story
-from p2pkit.scenes.story_text import without_reach
+from p2pkit.scenes.story_text import error_text, without_reach
 from p2pkit.view.model.layout import Position, default_layout, overlay_of
 from p2pkit.view.model.picture import key_of
 from p2pkit.view.model.route import route_of
@@ -590,7 +590,8 @@ class Session:
         desk = self.controller
         follower = desk.director.follower if desk.director else None
         for outcome in desk.take_outcomes():
-            text = without_reach(outcome.text)
+            name_of = desk.run.frame_builder.names.of_address
+            text = error_text(without_reach(outcome.text), name_of)
             desk.history.append(HistoryLine(outcome.ended_s, text, outcome.ok))
         if follower is not None:
             self._follow(follower)

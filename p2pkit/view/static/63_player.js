@@ -34,11 +34,11 @@ class Player {
     this.costLine = make("strong", { className: "p2p-cost" });
     const small = (text, title, act) => button(text, title, act, { "aria-label": title, className: "p2p-small" });
     this.element = make("div", { className: "p2p-row p2p-path", role: "group", "aria-label": "Path", hidden: true },
-      small("‹", "Previous step of the path", () => this.step(-1)), small("›", "Next step of the path", () => this.step(1)),
+      ...this.stepButtons = [small("‹", "Previous step of the path", () => this.step(-1)), small("›", "Next step of the path", () => this.step(1))],
       this.counter, this.caption, this.costLine, ...view.figure.sizeButtons.map(([, element]) => element), view.figure.panelButton,
       this.packetButton = small("Packet", "Show the packet of this step", () => this.openHop(this.count || 1)),
       this.opener = small("Diagram", "Show the space-time diagram", () => this.openDiagram(this.diagram.element.hidden)),
-      small("Replay", "Replay the path", () => this.begin()), small("Clear", "Clear the path", () => this.clear()));
+      this.replayButton = small("Replay", "Replay the path", () => this.begin()), small("Clear", "Clear the path", () => this.clear()));
     view.holder.addEventListener("pointermove", (event) => this.point(this.hopAt(event.offsetX, event.offsetY)));
     view.holder.addEventListener("pointerleave", () => this.point(null));
   }
@@ -157,6 +157,7 @@ class Player {
     this.element.hidden = !hops.length && !cost;
     this.costLine.hidden = !cost;
     this.packetButton.hidden = !this.hasPackets;
+    for (const element of [...this.stepButtons, this.opener, this.replayButton]) element.hidden = !hops.length && is_complete;
     if (isNews && isNew && operation && !is_action && view.about.live) view.say(""); // it was about something earlier
     if (isNew) closePacket(this.view);
     const [amount, ...bytes] = cost ? costText(cost, is_complete).split(/(?=;)/) : [""];

@@ -23,6 +23,7 @@ from p2pkit.core.description import (
 from p2pkit.protocols.rumor import Learned, rumor_id
 from p2pkit.protocols.scripts import await_spread, random_workload, receivers
 from p2pkit.protocols.useful import of_class
+from p2pkit.protocols.wording import counted
 from p2pkit.systems.privacy.protocol.dandelion import Dandelion, Stemmed
 from p2pkit.systems.privacy.protocol.onion import HOPS, Onion
 
@@ -58,7 +59,7 @@ def publish(node: Actor, text: str = "hello") -> Script:
         for name, event in stage.events(Learned)
         if event.what == rumor and not event.sender
     )
-    way = f"along a stem of {len(stem)} nodes" if stem else "in an onion"
+    way = f"along a stem of {counted(len(stem), 'node')}" if stem else "in an onion"
     return (
         f"{node} sent {text!r} {way}, and {next(first, node)} diffused it; {summary}."
     )

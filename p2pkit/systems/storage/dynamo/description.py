@@ -125,7 +125,7 @@ DESCRIPTIONS = {
         summary="A replicated key-value store: each key lives on N nodes, and reads "
         "and writes wait for quorums of R and W.",
         hints=(
-            "Put a value and see which three nodes receive it.",
+            "Pause the workload, put a value, and see which three nodes receive it.",
             "Kill one replica of a key, then two, and read the key each time.",
         ),
         actions=(put, get),

@@ -39,8 +39,8 @@ function some(names) {
 }
 
 // How a scene differs from the cluster at the start of a call, as `changes_since` in model/route.py says it.
-export function changesSince({ began_s, alive }, { nodes, notes }) {
-  if (!alive) return "";
+export function changesSince({ began_s, alive, hops }, { nodes, notes }) {
+  if (!alive || !hops.length) return "";
   const wereAlive = new Set(alive);
   const down = alive.filter((name) => nodes.get(name)?.state === "dead");
   const joined = [...nodes.values()]
