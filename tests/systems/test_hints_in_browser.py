@@ -4,8 +4,8 @@ import pytest
 
 from p2pkit import watch
 from tests.support.sizes import thorough
+from tests.systems.hint_steps import STEPS
 from tests.systems.page_user import using_page
-from tests.systems.test_hints import STEPS
 
 pytestmark = pytest.mark.browser
 
@@ -13,6 +13,7 @@ QUICK = "gnutella", "virtual"
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(300)  # on sockets, a hint may say to wait for a minute
 @pytest.mark.parametrize(
     ("scene", "carrier"),
     [

@@ -115,7 +115,7 @@ class Player {
     const { view, message: { route } } = this;
     this.route = route && new Route(route, step);
     this.costLine.hidden = !this.cost || step !== null;
-    view.figure.bar.style.visibility = step === null ? "" : "hidden";
+    view.root.classList.toggle("p2p-under-way", step !== null);
     view.changed.all = true;
   }
 

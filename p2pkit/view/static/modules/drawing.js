@@ -193,7 +193,7 @@ export class Drawing {
 
   findViewer() {
     const { selection, player } = this.view, able = this.living.filter(([, look]) => look.sees || look.ranges);
-    const chosen = selection.node ?? player.hops[0]?.source;
+    const chosen = selection.node ?? player.hops[0]?.source ?? player.message?.origin;
     if (player.route && !selection.node && !this.axis && !able.some(([, look]) => look.sees)) {
       return void (this.viewer = null);
     }

@@ -25,6 +25,7 @@ export class Route {
     for (const name of Object.keys(this.fills)) if (!isKnown(name)) delete this.fills[name];
     this.arrows = arrows.map((arrow) => ({ ...arrow, leads: false, recedes: false }));
     this.ends = [caller];
+    this.legend = this.legend.filter(([, , text]) => !/result|ended the call/.test(text));
   }
 
   // A node's color; undefined if it keeps the one that it has for its own state.

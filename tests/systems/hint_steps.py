@@ -1,0 +1,497 @@
+"""The steps by which a user carries out the hints of each scene, in their order."""
+
+import re
+from itertools import pairwise
+
+import pytest
+
+from p2pkit.core import Tally
+from p2pkit.scenes.director import director
+from p2pkit.systems.boinc.protocol.events import Issued, TaskFailed
+from p2pkit.systems.privacy.protocol.dandelion import Stemmed
+
+STEPS = {}
+FAR_SIDE = ["n08", "n09", "n10", "n11"]
+
+
+def hints(scene, *beginnings):
+    """Register a function that carries out all hints of a scene, in their order."""
+    return lambda steps: STEPS.setdefault(scene, (beginnings, steps))
+
+
+def cells(rows):
+    return [row["cells"] for row in rows]
+
+
+@hints("turn", "Select a node behind", "Call from one port-", "Call from one symm")
+def _(user):
+    for nat, way in (("port-restricted", "directly"), ("symmetric", "TURN relay")):
+        caller, callee, *_ = user.colored(f"{nat} NAT")
+        assert way in user.act("call", caller, peer=callee)
+        assert user.table(caller, f"NAT table ({nat}")
+        assert callee in [row[0] for row in cells(user.table(caller, "Paths"))]
+
+
+@hints("eclipse", "Start the attack", "Set the defense one per", "Stop the attack")
+def _(user):
+    def last_reads(found):
+        latest = [x for x in director(user.cluster).outcomes if x.name == "workload"]
+        return [x.text[0] for x in latest[-3:]] == [str(found)] * 3
+
+    user.act("start_attack", "n00")
+    user.until(lambda: last_reads(0), 60)
+    user.act("set_defenses", "n00", one_per_subnet="true")
+    user.until(lambda: last_reads(3), 60)
+    user.act("stop_attack", "n00")
+    user.act("start_attack", "n00", subnets="8")
+    user.until(lambda: last_reads(0), 60)
+
+
+@hints("crdt", "Partition the network, increment", "Add milk")
+def _(user):
+    user.do("partition", nodes=FAR_SIDE)
+    for node in ("n00", "n11"):
+        assert user.act("increment", node, counter="mine").endswith("counts 1.")
+    user.do("heal")
+    user.until(lambda: {one.count(b"mine") for one in user.cluster} == {2})
+    user.act("add", "n00")
+    user.do("partition", nodes=FAR_SIDE)
+    user.act("add", "n11")
+    assert "milk" not in user.act("remove", "n00").partition(";")[2]
+    user.do("heal")
+    user.until(lambda: all(b"milk" in one.elements(b"cart") for one in user.cluster))
+
+
+@hints("dandelion", "Pause the workload and publish", "Kill the next node")
+def _(user):
+    user.pause_workload()
+    hops = set()
+    for text in ("one", "two"):
+        user.act("publish", "n03", text=text)
+        hops |= {x[0][1] for x in user.trails if x[0][0] == "n03" and not x[3]}
+    (hop,) = hops
+    user.do("kill", node=hop)
+    assert "n03 diffused it" in user.act("publish", "n03", text="three")
+    assert user.cluster.trace.of(Stemmed)[-1].node == "n03"
+
+
+@hints("onion", "Pause the workload and send", "Kill that guard")
+def _(user):
+    user.pause_workload()
+    guards = set()
+    for _ in range(3):
+        user.act("send", "n03", to="n05")
+        guards.update(user.colored("guard"))
+    (guard,) = guards
+    user.do("kill", node=guard)
+    assert "no receipt" in user.act("send", "n03", ok=False, to="n05")
+
+
+@hints("storage", "Kill two of the four", "Wait a minute")
+def _(user):
+    for node in user.colored("data fragment"):
+        user.do("kill", node=node)
+    assert not user.colored("data fragment")
+    assert "rebuilt 'hello'" in user.act("get", user.colored("no fragment")[0])
+    user.until(lambda: len(user.colored("data fragment")) == 2, 60, 1)
+
+
+@hints("ipfs", "Add a file", "Kill the node that added")
+def _(user):
+    user.act("add", "n01")
+    assert "hello" in user.act("get", "n02")
+    user.do("kill", node="n01")
+    assert "hello" in user.act("get", "n03")
+
+
+@hints("edonkey", "Select n00", "Download 'ember'", "Kill n00 and search")
+def _(user):
+    assert user.table("n00", "Index")
+    low = [row[0] for row in cells(user.table("n00", "Clients")) if row[2] == "yes"]
+    assert sorted(low) == user.colored("low ID (firewalled)") == ["n04", "n08"]
+    assert "ember song 4" in user.act("download", "n01", words="ember")
+    assert user.cluster.counters_of(4).received["CallbackRequested"].messages
+    user.do("kill", node="n00")
+    user.wait(1)
+    user.act("search", "n01", ok=False)
+
+
+@hints("boinc", "Make a volunteer lie", "Kill a volunteer")
+def _(user):
+    user.act("become", "n03")
+    user.until(lambda: "outvoted" in user.looks["n03"].cells)
+    credit = user.looks["n03"].badge
+    user.wait(5)
+    assert user.looks["n03"].badge == credit
+    victim = user.until(lambda: [x for x in user.colored("computing") if x != "n03"])[0]
+    task = user.cluster[victim].inspect()["task"]
+    user.do("kill", node=victim)
+    trace = user.cluster.trace
+    (late,) = user.until(
+        lambda: [x for x in trace.of(TaskFailed) if x.event.task == task], 12
+    )
+    unit = task.rpartition("_")[0] + "_"
+    user.until(
+        lambda: any(
+            x.at_s >= late.at_s and x.event.task.startswith(unit)
+            for x in trace.of(Issued)
+        )
+    )
+
+
+@hints("updates", "Kill n05", "Pause the workload, release")
+def _(user):
+    user.do("kill", node="n05")
+    user.wait(4)
+    missed = user.cluster[0].inspect()["version"]
+    user.do("restart", node="n05")
+    user.until(lambda: "n05" in user.colored("has the signed release"))
+    assert user.cluster[5].inspect()["version"] >= missed
+    user.pause_workload()
+    assert "reached all 8" in user.act("release", "n00")
+
+
+@hints("bittorrent", "Select a leecher", "Set a leecher's", "Pause the workload")
+def _(user):
+    def uploads():
+        rows = cells(user.table("n03", "Choke state"))
+        return [row for row in rows if row[2].startswith("unchoked")]
+
+    user.until(uploads)
+    user.act("set_strategy", "n03")
+    user.until(lambda: not uploads(), 5)
+    assert user.colored("free rider") == ["n03"]
+    user.do("work", on=False)
+    user.until(lambda: len(user.colored("seeder")) > 1, 60, 1)
+    user.do("kill", node="n00")
+    user.until(lambda: len(user.colored("seeder")) == 10, 60, 1)
+
+
+@hints("tracker", "Select n00", "Kill n00")
+def _(user):
+    user.wait(5)
+    assert sum(len(row["nodes"]) for row in user.table("n00", "Swarms")) == 11
+    user.do("kill", node="n00")
+    assert "does not answer" in user.act("announce", "n01", ok=False)
+
+
+@hints("stream", "Select a viewer", "Partition the network")
+def _(user):
+    user.wait(5)
+    assert user.table("n05", "Playback")
+    assert "yes" in [row[2] for row in cells(user.table("n05", "Chunk exchange"))]
+    user.do("partition", nodes=FAR_SIDE)
+    user.until(lambda: set(FAR_SIDE) <= set(user.colored("stalled viewer")))
+
+
+@hints("bitcoin", "Pause the workload, pay", "Partition off")
+def _(user):
+    user.pause_workload()
+    user.act("pay", "n00", to="n05")
+    user.until(lambda: all(one.cells for one in user.looks.values()))
+    user.act("mine", "n01")
+    user.until(lambda: not any(one.cells for one in user.looks.values()))
+    user.do("partition", nodes=["n11", *user.table("n11", "Peers")[-1]["nodes"]])
+    user.act("mine", "n01")
+    user.act("mine", "n11", blocks="2")
+    longer = user.cluster[11].inspect()["tip"]
+    user.do("heal")
+    user.until(lambda: {x.inspect()["tip"] for x in user.cluster} == {longer}, 60)
+
+
+@hints("kademlia", "Select a node and look", "Point at a row", "Put a value")
+def _(user):
+    closest = re.findall(r"n\d\d", user.act("lookup", "n03"))[1:]
+    assert all(row["nodes"] for row in user.table("n03", "k-buckets")[:2])
+    reader = next(x.name for x in user.cluster if x.name not in closest)
+    user.act("put", reader)
+    user.do("kill", node=closest[0])
+    assert "found 'hello'" in user.act("get", reader)
+
+
+@hints("chord", "Select a node and look", "Point at the rows", "Kill a node")
+def _(user):
+    assert "owns it" in user.act("lookup", "n03")
+    assert all(row["nodes"] for row in user.table("n03", "Finger table"))
+    first, second, *_ = user.table("n03", "Ring")[1]["nodes"]
+    user.do("kill", node=first)
+    user.until(lambda: user.table("n03", "Ring")[1]["nodes"][0] == second, 60, 1)
+
+
+@hints("dynamo", "Pause the workload, put", "Kill one replica")
+def _(user):
+    user.pause_workload()
+    user.act("put", "n00")
+    user.wait(1)
+    *victims, last = user.colored("has the latest write")
+    assert len(victims) == 2
+    user.do("kill", node=victims[0])
+    assert "'milk'" in user.act("get", last)
+    user.do("kill", node=victims[1])
+    assert "needs 2 replicas" in user.act("get", last, ok=False)
+
+
+@hints("rumor", "Publish a rumor", "Add 30 % packet loss")
+def _(user):
+    user.let_workload_end()
+    for text, loss in (("hello", 0), ("hello 2", 0.3)):
+        user.do("loss", value=loss)
+        said = user.act("publish", "n03")
+        assert f"started {text!r}" in said
+        assert f"reached {len(user.colored('removed: lost interest'))} of 24" in said
+
+
+@hints("anti-entropy", "Pause the workload, put", "Partition the network")
+def _(user):
+    user.pause_workload()
+    assert "all replicas agree" in user.act("put", "n03")
+    user.do("partition", nodes=FAR_SIDE)
+    for node in ("n00", "n11"):
+        assert "on its side" in user.act("put", node, value=node)
+    assert user.colored("fresh replica (squares: its keys)") == FAR_SIDE
+    user.do("heal")
+    user.until(lambda: all(b"n11" in one.get(b"color") for one in user.cluster))
+
+
+@hints("averaging", "Pause the workload, have one", "Partition the network")
+def _(user):
+    user.pause_workload()
+    user.act("hold", "n03", value="1000")
+    mean = sum(one.inspect()["own"] for one in user.cluster) / 16
+    assert user.looks["n05"].color == pytest.approx(mean, abs=0.5)
+    user.do("partition", nodes=FAR_SIDE)
+    assert "on its side" in user.act("hold", "n11", value="1000")
+    assert user.looks["n08"].color > user.looks["n05"].color + 100
+
+
+@hints("vivaldi", "Select a node", "Slow one link")
+def _(user):
+    def error_ms():
+        rows = cells(user.table("n00", "Round trips"))
+        return sum(abs(float(row[1]) - float(row[2])) for row in rows) / len(rows)
+
+    early = error_ms()
+    user.wait(60)
+    late = error_ms()
+    assert late < early / 2
+    user.do("link", a="n00", b="n01", latency_s=0.3)
+    user.until(lambda: user.looks["n00"].values["error"] > 2 * late, 60, 1)
+
+
+@hints("central-index", "Select n00", "Share a file", "Kill n00")
+def _(user):
+    assert len(user.table("n00", "Index")) == 15
+    user.let_workload_end()
+    user.act("share", "n01", name="rare")
+    assert "from n01" in user.act("download", "n02", words="rare")
+    user.do("kill", node="n00")
+    user.act("search", "n02", ok=False)
+
+
+def cost(user):
+    return next(one.values for one in user.looks.values() if one.values)
+
+
+@hints("gnutella", "Search for birch", "Search with the strategy walk", "Share a file")
+def _(user):
+    user.let_workload_end()
+    unreached = []
+    for ttl in "123":
+        user.act("search", "n03", ttl=ttl)
+        user.wait(1)
+        unreached.append(len(user.colored("not reached")))
+    assert unreached[0] > unreached[1] > unreached[2]
+    user.act("search", "n03", strategy="walk")
+    assert cost(user)["walkers' steps"] < cost(user)["a flood to all"] / 2
+    user.act("share", "n31", name="rare")
+    assert "from n31" in user.act(
+        "search", "n00", words="rare", strategy="flood", ttl="7"
+    )
+
+
+def walking_s(user, walkers, words="birch"):
+    """Return the time of several walks, since a single one may be lucky."""
+    total_s = 0.0
+    for node in ("n00", "n06", "n10", "n14", "n20", "n22", "n27", "n30"):
+        user.act("walk", node, walkers=walkers, words=words)
+        total_s += user.outcome.ended_s - user.outcome.began_s
+    return total_s
+
+
+@hints("random-walk", "Walk with 1 and with 8", "Share a file")
+def _(user):
+    user.let_workload_end()
+    common_s = walking_s(user, "8")
+    assert common_s < walking_s(user, "1")
+    user.act("share", "n31", name="rare")
+    assert walking_s(user, "8", "rare") > common_s
+
+
+@hints("supernodes", "Run a dynamic query", "Kill an ultrapeer")
+def _(user):
+    user.let_workload_end()
+    leaf, *others = user.colored("leaf")
+    assert "the first hit came from n" in user.act("dynamic_query", leaf)
+    assert sum(bool(user.looks[one].rings) for one in others) < len(others) / 2
+    victim, _ = user.peers(leaf, "Connections")
+    user.do("kill", node=victim)
+    user.until(lambda: len(user.peers(leaf, "Connections") - {victim}) == 2, 60, 1)
+
+
+@hints("swim", "Select a node", "Cut one link", "Freeze a node")
+def _(user):
+    for state in ("suspect", "dead", "alive"):
+        user.until(lambda state=state: user.looks["n03"].sees["n11"] == state)
+    user.let_workload_end()
+    user.do("link", a="n01", b="n02", cut=True)
+    user.until(lambda: any(one[1] == "indirect" for one in user.trails), 30, 0.02)
+    user.wait(10)
+    assert user.looks["n01"].sees["n02"] == user.looks["n02"].sees["n01"] == "alive"
+    user.do("pause", node="n05")
+    user.until(lambda: user.looks["n03"].sees["n05"] == "suspect")
+    user.do("resume", node="n05")
+    user.until(lambda: user.looks["n03"].sees["n05"] == "alive", 3)
+
+
+@hints("serf", "Pause the workload, publish", "Kill a member")
+def _(user):
+    user.pause_workload()
+    assert "reached all 12" in user.act("publish", "n03")
+    assert user.looks["n03"].badge == "event 'deploy'"
+    assert not user.colored("gossip has not reached it")
+    user.do("kill", node="n05")
+    assert "11 members responded" in user.act("query", "n03")
+
+
+def seen_as(user, node, color):
+    return {peer for peer, one in user.looks[node].sees.items() if one == color}
+
+
+@hints("hyparview", "Broadcast a message", "Kill a neighbor")
+def _(user):
+    assert "reached all 14" in user.act("broadcast", "n03")
+    before = seen_as(user, "n03", "active view")
+    user.do("kill", node=min(before))
+    user.until(lambda: seen_as(user, "n03", "active view") - before)
+
+
+@hints("cyclon", "Select a node", "Kill a node")
+def _(user):
+    def is_listed():
+        cells = (cell for one in user.looks.values() for cell in one.cells)
+        return "entry of a dead or outside node" in cells
+
+    before = user.looks["n03"].sees
+    user.until(lambda: user.looks["n03"].sees != before, 4)
+    user.do("kill", node="n05")
+    assert is_listed()
+    user.until(lambda: not is_listed(), 90, 1)
+
+
+@hints("plumtree", "Broadcast a message", "Kill an inner node")
+def _(user):
+    user.wait(8)
+    assert "reached all 32" in user.act("broadcast", "n03")
+    assert user.cluster.counters.sent["IHave"].messages
+    grafts = user.cluster.counters.sent.get("Graft", Tally()).messages
+    inner = max(user.looks, key=lambda name: user.looks[name].values["eager"])
+    user.do("kill", node=inner)
+    user.until(
+        lambda: user.cluster.counters.sent.get("Graft", Tally()).messages > grafts
+    )
+
+
+@hints("floodsub", "Publish a message", "Unsubscribe a node")
+def _(user):
+    def copies(kind):
+        return getattr(user.cluster.counters_of(5), kind)["Publish"].messages
+
+    user.let_workload_end()
+    before = copies("received")
+    user.act("publish", "n03")
+    user.wait(1)
+    assert copies("received") > before + 1
+    user.act("unsubscribe", "n05")
+    before = copies("sent")
+    assert "reached all 23" in user.act("publish", "n03")
+    assert (copies("sent"), user.colored("not subscribed")) == (before, ["n05"])
+
+
+@hints("direct", "Publish a message", "Cut one of the publisher's")
+def _(user):
+    user.let_workload_end()
+    user.act("publish", "n03")
+    assert {one[0][0] for one in user.trails} == {"n03"}
+    user.do("link", a="n03", b="n05", cut=True)
+    assert "did not reach n05" in user.act("publish", "n03", ok=False)
+    assert user.colored("not delivered yet") == ["n05"]
+
+
+@hints("gossipsub", "Select a node", "Kill a mesh peer")
+def _(user):
+    def size(name):
+        return len(user.peers(name, "Mesh")), -len(user.peers(name, "Neighbors"))
+
+    node = min(user.looks, key=size)
+    mesh = user.peers(node, "Mesh")
+    assert mesh < user.peers(node, "Neighbors")
+    user.do("kill", node=min(mesh))
+    user.until(lambda: user.peers(node, "Mesh") - mesh)
+
+
+@hints("textbook-kademlia", "Select a node and look", "Put a value")
+def _(user):
+    closest = re.findall(r"n\d\d", user.act("lookup", "n03"))[1:]
+    reader = next(x.name for x in user.cluster if x.name not in closest)
+    user.act("put", reader)
+    assert user.table(closest[0], "Stored values")
+    user.do("kill", node=closest[0])
+    assert "found 'hello'" in user.act("get", reader)
+
+
+@hints("textbook-chord", "Select a node and look", "Kill a node")
+def _(user):
+    user.let_workload_end()
+    assert "found n" in user.act("lookup", "n03")
+    story = director(user.cluster).latest_report().story
+    route = ["n03", *(request.target for request in story.forward)]
+    left = [(story.key - user.cluster[name].id) % 2**160 for name in route]
+    assert len(left) > 1
+    assert all(after < before for before, after in pairwise(left))
+    first, second, *_ = user.table("n03", "Ring")[1]["nodes"]
+    user.do("kill", node=first)
+    user.until(lambda: user.table("n03", "Ring")[1]["nodes"][0] == second, 60, 1)
+
+
+@hints("textbook-rumor", "Publish a rumor", "Pause the workload, publish")
+def _(user):
+    user.pause_workload()
+    said = user.act("publish", "n03")
+    assert f"reached {len(user.colored('removed: lost interest'))} of 24" in said
+    user.clear()
+    user.do("kill", node="n03")
+    user.do("restart", node="n03")
+    user.wait(1)
+    assert "n03" in user.colored("susceptible: has not heard it")
+
+
+@hints("textbook-flooding", "Search for birch", "Share a file")
+def _(user):
+    user.let_workload_end()
+    unreached = []
+    for ttl in "123":
+        user.act("search", "n03", ttl=ttl)
+        unreached.append(len(user.colored("not reached")))
+    assert unreached[0] > unreached[1] > unreached[2]
+    user.act("share", "n31", name="rare")
+    assert "from n31" in user.act("search", "n00", words="rare", ttl="7")
+
+
+@hints("textbook-random-walk", "Walk with 1 and with 8", "Share a file")
+def _(user):
+    user.let_workload_end()
+    common_s = walking_s(user, "8")
+    assert common_s < walking_s(user, "1")
+    user.act("share", "n31", name="rare")
+    assert common_s < walking_s(user, "8", "rare")
+    assert "from n31" in user.act("walk", "n00", walkers="32", words="rare")
