@@ -95,6 +95,12 @@ class Operation(Generic[T]):
         """Return the `Finished` event for the node to emit."""
         ok = self.error is None
         why = str(self.error or "")
-        return Finished(
-            self.number, self.verb, self.target, ok, self.began_s, self.steps, why
-        )
+        call = self.number, self.verb, self.target
+        is_empty = ok and is_miss(self._result)
+        return Finished(*call, ok, self.began_s, self.steps, why, is_empty)
+
+
+def is_miss(result: object) -> bool:
+    """Return whether a call's result is what a search returns if it finds nothing."""
+    is_collection = isinstance(result, list | tuple | set | frozenset | dict)
+    return result is None or result is False or (is_collection and not result)

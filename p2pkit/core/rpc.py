@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
+from itertools import pairwise
 from math import inf
 from typing import TYPE_CHECKING, Any
 
@@ -26,7 +27,7 @@ from p2pkit.core.errors import (
     brief,
     validate,
 )
-from p2pkit.core.events import Dropped, Step
+from p2pkit.core.events import AnsweredLater, Dropped, Step
 from p2pkit.core.message import Reply, Request
 from p2pkit.core.operations import Operation
 from p2pkit.core.requests import Requests
@@ -60,6 +61,7 @@ class Rpc:
         self._handler = handler
         self._requests = Requests(protocol.ctx, resend_s=inf, timeout_s=inf)
         self._known_ids: dict[Address, int] = {}
+        self._has_answered_later = False
         self._depth = 0  # of the handler, which may itself call ``receive``
 
     def receive(self, sender: Address, message: Any) -> Any:
@@ -82,10 +84,17 @@ class Rpc:
             self._abandon(message, error)
             return None
         if isinstance(answer, Operation):
+            if not (answer.done or self._has_answered_later):
+                self._report_later_answer()
             answer.then(partial(self._on_answered, sender, message))
         else:
             self._send_reply(sender, message, answer)
         return answer
+
+    def _report_later_answer(self) -> None:
+        if node := node_of(self._protocol.ctx):  # in a model, it would add states
+            self._has_answered_later = True
+            node.emit(AnsweredLater())
 
     def _answer(self, sender: Address, message: Any) -> Any:
         self._depth += 1
@@ -295,7 +304,12 @@ def _time_out(
 
 
 def _hop_of(peer_id: int, steps: list[Step]) -> int:
-    """Return the hop of an earlier request to a peer, or its referrer's plus one."""
+    """Return the hop of a request: one beyond the previous, or beyond its referrer."""
+    ended = [step for step in steps if step.outcome != "unanswered"]
+    if ended and all(a.ended_s <= b.asked_s for a, b in pairwise(ended)):
+        last = ended[-1]
+        if all(step.asked_s >= last.ended_s for step in steps[len(ended) :]):
+            return last.hop + (last.outcome == "answered" and last.peer != peer_id)
     for step in steps:
         if step.peer == peer_id:
             return step.hop

@@ -239,6 +239,7 @@ class AsyncTask(AsyncCall[T]):
             return
         if self.new_calls or self.calls_before_sleep:
             self._warn_of_unused_calls(result)
+        self._result = result  # for its event
         if self._end(None):
             self.parent = None
             self.finish(result)

@@ -12,7 +12,7 @@ from math import inf
 from typing import TYPE_CHECKING, Any, get_args
 
 from p2pkit.core.canonical import canonical
-from p2pkit.core.events import Event, Record
+from p2pkit.core.events import Event, Finished, Record
 from p2pkit.core.libraries import load
 from p2pkit.core.trace_losses import Losses, warn_at_caller
 
@@ -60,7 +60,7 @@ class Trace:
         """Add one record."""
         if len(self._records) >= self.limit:
             oldest = self._records.popleft()
-            self._dropped_hash.update(canonical(oldest))
+            self._dropped_hash.update(_digested(oldest))
             self._losses.add(oldest)
             self.let_go += 1
         self._records.append(record)
@@ -95,7 +95,7 @@ class Trace:
         """
         digest = self._dropped_hash.copy()
         for record in kept(self):
-            digest.update(canonical(record))
+            digest.update(_digested(record))
         return digest.hexdigest()
 
     def to_pandas(self) -> pd.DataFrame:
@@ -158,6 +158,14 @@ class Trace:
 
 # For the kit's own readers, which take a trace or any other records. Each warns only of
 # the losses that matter to it.
+
+
+def _digested(record: Record) -> bytes:
+    """Return what a digest covers; it is the same in versions without `is_empty`."""
+    if type(event := record.event) is not Finished:
+        return canonical(record)
+    fields = [getattr(event, name) for name in event.__struct_fields__[:-1]]
+    return canonical(["Record", record.at_s, record.node, ["Finished", *fields]])
 
 
 def kept(records: Iterable[Record]) -> list[Record]:

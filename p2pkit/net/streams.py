@@ -132,7 +132,7 @@ class StreamNode(NetNode):
         stream.is_delivering = False
         if self.streams.get(stream.peer) is stream:
             del self.streams[stream.peer]
-            self._notify(self.protocol.on_closed, stream.peer)
+            self._notify("closed", stream.peer, stream._client)
 
     def on_payload(self, stream: NetStream, payload: bytes) -> None:
         """Decode one message and deliver it to the protocol."""
@@ -272,15 +272,19 @@ class StreamNode(NetNode):
 
     def _on_refused(self, to: Address) -> None:
         self._connecting.discard(to)
-        self._notify(self.protocol.on_closed, to)
+        self._notify("closed", to, None)
 
     def _notify_connected(self, stream: NetStream) -> None:
         if stream.is_delivering:
-            self._notify(self.protocol.on_connected, stream.peer)
+            self._notify("open", stream.peer, stream._client)
 
-    def _notify(self, call: Callable[[Address], None], peer: Address) -> None:
+    def _notify(self, change: str, peer: Address, client: Address | None) -> None:
         self._owner.cause = self._owner._connect_causes.pop(peer, 0)
-        self.guard(call, peer)
+        self._report_stream(change, peer, client)
+        protocol = self.protocol
+        self.guard(
+            protocol.on_connected if change == "open" else protocol.on_closed, peer
+        )
 
     def _release_address(self, *, abrupt: bool) -> None:
         super()._release_address(abrupt=abrupt)
@@ -333,7 +337,8 @@ class StreamContext(NetContext):
         self._node.connect(to)
 
     def close(self, to: Address) -> None:
-        if (stream := self._node.streams.get(to)) is not None:
+        if (stream := self._node.streams.get(to)) is not None and stream.is_open:
+            self._node._report_stream("close", to, stream._client)
             stream.close()
 
 
@@ -583,6 +588,7 @@ class NetStream(asyncio.Protocol):
     def _reject(self, reason: str) -> None:
         self.node.counters.reject(reason)
         self.node.log_refusal(self.peer, bytes(self._inbox), reason)
+        self.node._report_stream("close", self.peer, self._client)
         self.abort()
 
 

@@ -6,17 +6,18 @@ in which its count may be a lower bound although it has ended.
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections.abc import Iterator
 from functools import cached_property
 from itertools import chain
 from math import inf
 from typing import TYPE_CHECKING, Protocol
 
-from p2pkit.cluster.control.operations import FollowedOperation
-from p2pkit.cluster.telemetry.causes import Due
+from p2pkit.cluster.control.operations import TIME_LIMIT_S, FollowedOperation
 from p2pkit.core.driver import VIA_TIMER
 from p2pkit.scenes.broadcasts import Broadcasts
 from p2pkit.scenes.joined_log import Cause, JoinedLog, LoggedMessage, cause_at, cause_of
+from p2pkit.scenes.pending import Pending
 
 if TYPE_CHECKING:
     from p2pkit.cluster.control.run import ClusterRun
@@ -45,7 +46,7 @@ class _Members(Protocol):
 
 
 class Background:
-    """The work beside an operation's `members`; `others` are that work's timers."""
+    """The work beside an operation's `members`; it has none of its `own` causes."""
 
     def __init__(
         self,
@@ -53,14 +54,16 @@ class Background:
         log: JoinedLog,
         operation: FollowedOperation,
         members: _Members,
-        others: list[Due],
+        pending: Pending,
+        own: set[Cause],
     ) -> None:
         self._run = run
         self._log = log
         self._operation = operation
         self._members = members
         self._broadcasts = members.broadcasts
-        self._others = others
+        self._pending = pending
+        self._own = own
 
     def quiet_s(self, last_s: float) -> float:
         """Return until when a round may carry on what was last seen at `last_s`."""
@@ -97,7 +100,8 @@ class Background:
         }
 
     def _has_timer(self, nodes: set[str], until_s: float) -> bool:
-        return any(due.node in nodes and due.at_s <= until_s for due in self._others)
+        has_timer = self._pending.has_other_timer
+        return any(has_timer(node, self._own, until_s) for node in nodes)
 
     def _round_wait_s(self) -> float:
         members = self._members
@@ -136,24 +140,23 @@ class Background:
 
     def _unrecognized(self) -> Iterator[LoggedMessage]:
         """Yield what may be further copies, if rounds carry its broadcast."""
-        for message in self._broadcasts.similar if self._members.is_carried else ():
-            if self._broadcasts.may_be_copy(message.sent):
-                yield message
+        if self._members.is_carried:
+            last_s = max(message.sent.at_s for message in self._members.parents)
+            yield from self._broadcasts.possible_copies(last_s + TIME_LIMIT_S)
 
     def _repeated(self) -> Iterator[LoggedMessage]:
         """Yield what timers sent like a message that had just ended at their node."""
         if self._broadcasts.informed:
             return
-        # Neither list has a timer that was passed to `as_maintenance`.
-        timed = {due.node for due in self._others}
-        timed |= {entry.node for entry in self._log.standing}
-        ends = (end for end in self._dead_ends if end.target in timed)
-        received = {(end.target, end.sent.kind): end for end in ends}
-        for kind in {kind for _, kind in received}:
-            for message in self._log.unexplained[kind]:
-                end = received.get((message.source, kind))
-                is_round = end and message.sent.cause & VIA_TIMER
-                if end and is_round:
-                    delay_s = message.sent.at_s - end.arrived_s
-                    if 0 <= delay_s <= QUIET_S:
-                        yield message
+        received = {(end.target, end.sent.kind): end for end in self._dead_ends}
+        for (node, kind), end in received.items():
+            # Neither knows a timer that was passed to `as_maintenance`.
+            if node in self._log.standing or self._has_timer({node}, inf):
+                timed = self._log.timed.get((node, kind), [])
+                first = bisect_left(timed, end.arrived_s, key=_sent_s)
+                last = bisect_left(timed, end.arrived_s + QUIET_S, key=_sent_s)
+                yield from timed[first:last]
+
+
+def _sent_s(message: LoggedMessage) -> float:
+    return message.sent.at_s

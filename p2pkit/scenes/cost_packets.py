@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator, Sequence
 from heapq import merge
 from typing import TYPE_CHECKING, Any, NamedTuple
 
@@ -15,14 +15,15 @@ from p2pkit.core._files import replace_file
 from p2pkit.core.errors import os_errors_as
 from p2pkit.observe.capture import pcapng, synthesis
 from p2pkit.observe.capture.balance import Balance
-from p2pkit.observe.capture.headers import FIN, RST, SYN
 from p2pkit.observe.capture.ledger import TAP_REMARK
 from p2pkit.observe.capture.packets import Packets, checksum_of, write
-from p2pkit.observe.capture.streams import TcpPacket, whole_segments
 from p2pkit.protocols.wording import counted
+from p2pkit.scenes.accounts import copies_on_wire
+from p2pkit.scenes.cost_segments import Segments
 from p2pkit.scenes.joined_log import LoggedMessage
+from p2pkit.scenes.measured_calls import MeasuredCall
+from p2pkit.scenes.packets import costs_of
 from p2pkit.scenes.story import HEADERS, OVERHEAD, PARTS, WASTE, Account
-from p2pkit.scenes.story_builder import StoryBuilder, copies_on_wire
 
 if TYPE_CHECKING:
     from p2pkit.cluster.control.run import ClusterRun
@@ -35,45 +36,44 @@ class _Copy(NamedTuple):
     part: str
     message: LoggedMessage
     is_lost: bool
+    call: int
+    is_duplicate: bool
 
 
 class Selection:
-    """The packets of a finished capture that carry the messages of some stories.
-
-    After `ended_s`, the capture went on only for their acknowledgments and closes.
-    """
+    """The packets of a finished capture that some calls have caused."""
 
     def __init__(
-        self,
-        run: ClusterRun,
-        capture: Packets,
-        stories: Iterable[StoryBuilder],
-        ended_s: float,
+        self, run: ClusterRun, capture: Packets, calls: Sequence[MeasuredCall]
     ) -> None:
         self._run = run
-        self._ended_s = ended_s
+        self._calls = calls
         self._capture = capture
         self._messages = capture.said
         self._reading = capture.reading
-        self._at_s = self._reading.at_s
-        self._parts: dict[int, str] = {}  # by index among the captured messages
-        self._missing = 0
-        self._dropped = 0
+        self._copies: dict[int, _Copy] = {}  # by index among the captured messages
+        self._missing = Counter[int]()  # by call
+        self._dropped: list[tuple[int, LoggedMessage]] = []
         self._rebuilt: list[_Copy] = []
-        self._match(stories)
-        chosen = set(self._messages.packet[list(self._parts)].tolist())
+        self._crafted: list[_Copy] = []  # on streams, and no message to the capture
+        self._match()
+        call_of = {index: copy.call for index, copy in self._copies.items()}
+        self._segments = Segments(capture, [call.members for call in calls], call_of)
+        self._missing.update(
+            copy.call
+            for copy in self._crafted
+            if copy.message.sent.claimed not in self._segments.injected
+        )
         wholes = self._reading.headers.wholes
-        self._fragmented = [whole for whole in wholes if whole.last in chosen]
-        for datagram in self._fragmented:
-            chosen.update(datagram.packets)
-        segments = [segment for segment, _ in whole_segments(self._reading)]
-        chosen.update(self._data_segments(segments))
-        chosen |= set(self._supporting(segments, chosen))
+        self._fragments = {whole.last: list(whole.packets) for whole in wholes}
+        chosen = set(self._segments.owners)
+        for _, packets in self._datagrams():
+            chosen.update(packets)
         self._chosen = sorted(chosen)
 
-    def _match(self, stories: Iterable[StoryBuilder]) -> None:
+    def _match(self) -> None:
         """Match each message with the equal one on its link that is nearest in time."""
-        wanted = self._wanted(stories)
+        wanted = self._wanted()
         captured = self._messages
         names = self._reading.hosts
         equal = defaultdict[Any, list[tuple[float, int]]](list)
@@ -85,7 +85,8 @@ class Selection:
                 equal[key].append((at_s, index))
         for key, copies in wanted.items():
             copies.sort(key=lambda copy: (copy.at_s, copy.part))
-            self._rebuild_injected(copies, len(copies) - len(equal[key]))
+            if (missing := len(copies) - len(equal[key])) > 0:
+                self._take_injected(copies, missing)
         # If the capture shows all that arrived, what else it lacks was never sent,
         # as when a stream closes. Otherwise it may be there, but encrypted.
         is_readable = all(
@@ -94,160 +95,130 @@ class Selection:
         )
         for key, copies in wanted.items():
             candidates = sorted(equal[key])
-            if is_readable:
+            if is_readable and len(copies) > len(candidates):
                 self._drop_unsent(copies, len(copies) - len(candidates))
             spare = len(candidates) - len(copies)
-            self._missing += max(0, -spare)
+            for copy in copies[len(candidates) :]:
+                self._missing[copy.call] += 1
             place = 0
-            for at_s, part, *_ in copies[: len(candidates)]:
-                while spare > 0 and _is_next_nearer(candidates, place, at_s):
+            for copy in copies[: len(candidates)]:
+                while spare > 0 and _is_next_nearer(candidates, place, copy.at_s):
                     place += 1
                     spare -= 1
-                self._parts[candidates[place][1]] = part
+                self._copies[candidates[place][1]] = copy
                 place += 1
 
-    def _rebuild_injected(self, copies: list[_Copy], missing: int) -> None:
-        """Take out the injected datagrams among equal copies that the capture lacks.
+    def _take_injected(self, copies: list[_Copy], missing: int) -> None:
+        """Take out the injected ones among equal copies that the capture lacks.
 
-        The kernel never sees one that is handed to its node, nor a tap a spoofed one.
+        The kernel never sees a datagram that is handed to its node, nor a tap a spoofed
+        one. What is written to a stream need not be a message.
         """
-        sent = (copy for copy in copies if not copy.message.sent.is_stream)
-        injected = [copy for copy in sent if copy.message.claimed]
-        for copy in injected[: max(0, missing)]:
+        injected = [copy for copy in copies if copy.message.claimed]
+        for copy in injected[:missing]:
             copies.remove(copy)
-            self._rebuilt.append(copy)
+            is_stream = copy.message.sent.is_stream
+            (self._crafted if is_stream else self._rebuilt).append(copy)
 
     def _drop_unsent(self, copies: list[_Copy], missing: int) -> None:
         """Take out the last lost ones among equal copies that the capture lacks."""
         lost = [copy for copy in reversed(copies) if copy.is_lost]
-        for copy in lost[: max(0, missing)]:
+        for copy in lost[:missing]:
             copies.remove(copy)
-            self._dropped += 1
+            self._dropped.append((copy.call, copy.message))
 
-    def _wanted(self, stories: Iterable[StoryBuilder]) -> dict[Any, list[_Copy]]:
+    def _wanted(self) -> dict[Any, list[_Copy]]:
         """Return the copies on the wire, by link and payload."""
-        # A round of gossip may serve several calls.
-        distinct = {
-            sent: story_message
-            for built in stories
-            for sent, story_message in built.told.items()
-        }
         wanted = defaultdict[Any, list[_Copy]](list)
-        for message, story_message in distinct.items():
-            copies = copies_on_wire(self._run, message)
-            self._dropped += not copies
-            carried = message.carried()
-            key = carried.source, carried.target, message.sent.what
-            seen_s = message.arrived_s if message.receipts else message.due_s
-            for copy in range(copies):
-                part = WASTE if copy else story_message.part
-                wanted[key].append(
-                    _Copy(seen_s, part, message, story_message.role == "lost")
-                )
+        for number, call in enumerate(self._calls):
+            for message, story_message in call.billed.items():
+                copies = copies_on_wire(message)
+                if not copies:
+                    self._dropped.append((number, message))
+                carried = message.carried()
+                key = carried.source, carried.target, message.sent.what
+                seen_s = message.arrived_s if message.receipts else message.due_s
+                is_lost = story_message.role == "lost"
+                for copy in range(copies):
+                    part = WASTE if copy else story_message.part
+                    wanted[key].append(
+                        _Copy(seen_s, part, message, is_lost, number, copy > 0)
+                    )
         return wanted
 
-    def _data_segments(self, segments: list[TcpPacket]) -> Iterator[int]:
-        """Yield the segments of each message, from its last back to its first."""
-        captured = self._messages
-        sizes = captured.payload_bytes + captured.framing_bytes
-        ending_bytes = Counter[int]()
-        for index in self._parts:
-            ending_bytes[int(captured.packet[index])] += int(sizes[index])
-        left_bytes = Counter[tuple[int, int]]()
-        for segment in reversed(segments):
-            way = segment.source, segment.destination
-            left_bytes[way] += ending_bytes[segment.packet]
-            if segment.length and left_bytes[way]:
-                left_bytes[way] = max(0, left_bytes[way] - segment.length)
-                yield segment.packet
+    def _datagrams(self) -> Iterator[tuple[_Copy, list[int]]]:
+        """Yield each copy that is in no TCP segment, with its packet or fragments."""
+        last_packets = self._messages.packet.tolist()
+        is_stream = self._messages.is_stream.tolist()
+        for index, copy in self._copies.items():
+            last = last_packets[index]
+            if not is_stream[index]:
+                yield copy, self._fragments.get(last, [last])
 
-    def _supporting(self, segments: list[TcpPacket], chosen: set[int]) -> Iterator[int]:
-        """Yield the handshakes, acknowledgments and retransmissions of chosen segments.
+    def accounts(self) -> list[Account]:
+        """Return the packets of each call, and their bytes by purpose."""
+        accounts = [Account(parts=dict.fromkeys(PARTS, 0)) for _ in self._calls]
+        wire = self._reading.records.wire.tolist()
+        for copy, packets in self._datagrams():
+            _add_datagram(accounts[copy.call], copy, [wire[x] for x in packets])
+        for copy in self._rebuilt:
+            _add_datagram(accounts[copy.call], copy, [len(_frame(copy.message))])
+        self._add_segments(accounts, wire)
+        costs = costs_of(self._run, (sent.carried() for _, sent in self._dropped))
+        for (call, _), cost in zip(self._dropped, costs, strict=True):
+            accounts[call].dropped_bytes += cost.wire_bytes
+        return accounts
 
-        A handshake belongs to the first data of its connection, and any other empty
-        segment to the latest data that its sender received.
-        """
-        handshakes: dict[frozenset[int], list[int]] = {}
-        openings: dict[frozenset[int], int] = {}  # the SYNs of the calls' connections
-        answers_chosen: dict[tuple[int, int], bool] = {}
-        sent = set[tuple[tuple[int, int], int]]()
-        for segment in segments:
-            way = segment.source, segment.destination
-            connection = frozenset(way)
-            if segment.length:
-                is_chosen = segment.packet in chosen or (way, segment.sequence) in sent
-                answers_chosen[segment.destination, segment.source] = is_chosen
-                if handshake := handshakes.pop(connection, []):
-                    answers_chosen[way] = is_chosen
-                    if is_chosen:
-                        openings[connection] = handshake[0]
-                if is_chosen:
-                    sent.add((way, segment.sequence))
-                    yield from (*handshake, segment.packet)
-            elif segment.flags & SYN or connection in handshakes:
-                handshakes.setdefault(connection, []).append(segment.packet)
-            elif self._is_unrelated_close(segment, openings.get(connection)):
-                answers_chosen[way] = answers_chosen[way[::-1]] = False
-            elif answers_chosen.get(way):
-                yield segment.packet
-
-    def _is_unrelated_close(self, empty: TcpPacket, opening: int | None) -> bool:
-        """Return whether it is a late close of an older stream, or of a dead node's."""
-        at_s = self._at_s[empty.packet]
-        if not empty.flags & (FIN | RST) or at_s <= self._ended_s:
-            return False
-        if opening is None:
-            return True
-        names = (self._reading.hosts[end] for end in (empty.source, empty.destination))
-        nodes = filter(None, map(self._run.by_name.get, names))
-        syn_s = self._at_s[opening]
-        return any(node.has_failed or syn_s < node.ending_s <= at_s for node in nodes)
-
-    def account(self) -> Account:
-        """Return the number of packets, and their bytes by purpose."""
+    def _add_segments(self, accounts: list[Account], wire: list[int]) -> None:
+        payload = self._reading.headers.payload_bytes.tolist()
+        for packet, call in self._segments.owners.items():
+            accounts[call].packets += 1
+            accounts[call].parts[HEADERS] += wire[packet] - payload[packet]
+        # What is no message's payload is framing, or was retransmitted.
+        for call, size_bytes in self._segments.data_bytes.items():
+            accounts[call].parts[OVERHEAD] += size_bytes
         captured = self._messages
         # A compressed message has a negative framing.
         sizes = (captured.payload_bytes + captured.framing_bytes.clip(max=0)).tolist()
-        parts = dict.fromkeys(PARTS, 0)
-        for index, part in self._parts.items():
-            parts[part] += sizes[index]
-        payload = int(self._reading.headers.payload_bytes[self._chosen].sum())
-        # A first fragment's payload begins with the header of UDP or TCP.
-        payload -= sum(datagram.header_bytes for datagram in self._fragmented)
-        wire = int(self._reading.records.wire[self._chosen].sum())
-        parts[OVERHEAD] += payload - sum(parts.values())  # framing and retransmissions
-        parts[HEADERS] = wire - payload
-        for copy in self._rebuilt:
-            size_bytes = copy.message.sent.what[1]
-            parts[copy.part] += size_bytes
-            parts[HEADERS] += len(_frame(copy.message)) - size_bytes
-        packets = len(self._chosen) + len(self._rebuilt)
-        return Account(packets, parts, self._lacks_acknowledgments())
+        is_stream = captured.is_stream.tolist()
+        payloads = [(x, sizes[i]) for i, x in self._copies.items() if is_stream[i]]
+        payloads += [
+            (copy, copy.message.sent.what[1])
+            for copy in self._crafted
+            if copy.message.sent.claimed in self._segments.injected
+        ]
+        for copy, size_bytes in payloads:
+            accounts[copy.call].parts[OVERHEAD] -= size_bytes
+            accounts[copy.call].parts[copy.part] += size_bytes
 
-    def _lacks_acknowledgments(self) -> bool:
-        has_streams = self._messages.is_stream[list(self._parts)].any()
-        return bool(has_streams) and self._capture.source == "tap"
-
-    def gaps(self) -> Iterator[str]:
-        """Yield the reasons why the calls may have caused further packets."""
+    def gaps(self) -> Iterator[tuple[str, set[int]]]:
+        """Yield why calls may have caused further packets, and which calls."""
         if lost := self._capture.balance.lost:
-            yield f"Incomplete: the capture lost {lost:,} packets."
-        if self._missing:
-            yield (
-                f"Incomplete: the capture lacks {counted(self._missing, 'message')}, "
+            note = f"Incomplete: the capture lost {lost:,} packets."
+            yield note, set(range(len(self._calls)))
+        if missing := self._missing.total():
+            note = (
+                f"Incomplete: the capture lacks {counted(missing, 'message')}, "
                 "which may be encrypted or still queued at the sender."
             )
+            yield note, set(self._missing)
+        if self._capture.source == "tap":
+            streamed = set(self._segments.owners.values())
+            calls = enumerate(self._calls)
+            streamed.update(number for number, x in calls if x.members.stream_acts)
+            if streamed:
+                yield f"Incomplete: {TAP_REMARK}.", streamed
+
+    @property
+    def dropped(self) -> int:
+        """How many of the calls' messages never reached the wire."""
+        return len(self._dropped)
 
     def remarks(self) -> Iterator[str]:
-        """Yield what was left out, and what the capture's source cannot see."""
-        if self._dropped:
-            dropped = counted(self._dropped, "message")
-            yield f"Not counted: {dropped} dropped before the wire."
+        """Yield what was counted although it is no call's."""
         ending = Counter(self._messages.packet.tolist())
-        if shared := sum(ending[packet] for packet in self._chosen) - len(self._parts):
+        if shared := sum(ending[packet] for packet in self._chosen) - len(self._copies):
             yield f"Counted as overhead: {shared:,} other messages in its TCP segments."
-        if self._lacks_acknowledgments():
-            yield f"Note that {TAP_REMARK}."
 
     def save(self, packets: Packets) -> None:
         """Write the file of `packets`, and its note without the nodes' counters."""
@@ -287,6 +258,16 @@ class Selection:
             at_ns = self._reading.began_ns + round(message.sent.at_s * 1e9)
             frame = _frame(message)
             yield at_ns, len(frame), frame, f"{message.claimed} > {message.target}"
+
+
+def _add_datagram(account: Account, copy: _Copy, packet_sizes: list[int]) -> None:
+    payload_bytes = copy.message.sent.what[1]
+    wire_bytes = sum(packet_sizes)
+    account.packets += len(packet_sizes)
+    account.parts[copy.part] += payload_bytes
+    account.parts[HEADERS] += wire_bytes - payload_bytes
+    if copy.is_duplicate:
+        account.duplicated_bytes += wire_bytes
 
 
 def _frame(injected: LoggedMessage) -> bytes:

@@ -13,11 +13,12 @@ from p2pkit.cluster.control.operations import FollowedOperation
 from p2pkit.core import Record
 from p2pkit.observe.paths import Hop
 from p2pkit.scenes.attack import attack_of
-from p2pkit.scenes.broadcasts import Broadcasts
+from p2pkit.scenes.broadcasts import Broadcasts, Spreads
 from p2pkit.scenes.joined_log import JoinedLog, cause_of
-from p2pkit.scenes.membership import Membership, dead_nodes
+from p2pkit.scenes.membership import Membership
 from p2pkit.scenes.narration import MAX_STEPS, Narrator
 from p2pkit.scenes.packets import Carried
+from p2pkit.scenes.pending import Pending, dead_nodes
 from p2pkit.scenes.steps import Change, mentions
 from p2pkit.scenes.story import Story
 from p2pkit.scenes.story_builder import StoryBuilder
@@ -64,7 +65,6 @@ class Follower:
         self.title = operation.title
         self.is_action = operation.is_action
         self._log = JoinedLog(run, MAX_MESSAGES)
-        self._taken = 0  # entries
         self._last: Report | None = None
         self._lock = threading.Lock()  # several views may show one cluster
 
@@ -91,11 +91,10 @@ class Follower:
         dead = dead_nodes(run)
         if (alive := self.operation.alive_after) is not None:
             dead = {node.name for node in run.records} - alive
-        state = operations.take(self.operation, self._taken)
-        self._taken += len(state.entries)
+        state = operations.take(self.operation)
         log = self._log
         log.extend(state)
-        members = Membership(run, log, state, dead)
+        members = Membership(run, Spreads(log), state, Pending(run, state, dead))
         if members.is_complete:
             self._log = JoinedLog(run)  # frees the entries
             operations.release(self.operation)

@@ -52,7 +52,7 @@ def places_of(parents: Parents, origin: str) -> dict[LoggedMessage, Place]:
         source, target = (bits.setdefault(name, 1 << len(bits)) for name in link)
         hops, last_hop, nodes = chains[cause]
         goes_back = nodes & target or reached_from.get(message.source) == message.target
-        if message.sent.is_reply or message in echoes:
+        if message.sent.is_reply or message in echoes or source == target:
             is_forward = False
         elif _kind(message) in outward or not goes_back:
             is_forward = True

@@ -22,6 +22,7 @@ from p2pkit.core.driver import VIA_TIMER
 from p2pkit.faults import Packet
 from p2pkit.observe.epidemic import receipt_of
 from p2pkit.observe.frames import MAX_SKEW_S
+from p2pkit.scenes.connections import Connections
 from p2pkit.scenes.packets import Carried
 
 if TYPE_CHECKING:
@@ -118,6 +119,8 @@ class JoinedLog:
     ----------
     sends, events, wakes : dict
         What each cause led to; a wake is that of a task with this cause.
+    stream_acts : dict
+        The streams that each cause has dialed or closed; see `connections`.
     woken_by : dict
         The wakes for which each cause was the running handler.
     by_receipt : dict
@@ -126,10 +129,12 @@ class JoinedLog:
         The broadcasts that each cause brought to its node; the events about each.
     unexplained : dict
         By class, the messages that were not sent at once on news of a broadcast.
+    timed : dict
+        By node and class, the messages that timers sent.
     states : list
         All events and looks.
-    standing : list
-        The timers and tasks that may send for any call.
+    standing : dict
+        By node, the timers and tasks that may send for any call.
     end : LogEntry or None
         The first sign that a host has stopped logging, or that `max_messages` came.
     unread : set
@@ -155,11 +160,14 @@ class JoinedLog:
         self.reports = defaultdict[Item, list[tuple[LogEntry, Heard]]](list)
         self.unexplained = defaultdict[str, list[LoggedMessage]](list)
         self.states: list[LogEntry] = []
-        self.standing: list[LogEntry] = []
+        self.standing = defaultdict[str, list[LogEntry]](list)
+        self.timed = defaultdict[tuple[str, str], list[LoggedMessage]](list)
+        self.stream_acts = defaultdict[Cause, list[LogEntry]](list)
         self.end: LogEntry | None = None
         self.looks_until_s = inf  # later ones were not read
         self.class_error = ""  # the note on one
         self.skew_s = ROUNDING_S if run.is_virtual else MAX_SKEW_S
+        self.connections = Connections(self.skew_s)
         self._listener_of = cache(run.frame_builder.names.of_address)
         self._clients: dict[Address, str] = {}  # the nodes behind ephemeral ports
         self._run = run
@@ -265,6 +273,8 @@ class JoinedLog:
             self._leaving.append(message)
         if not sent.claimed and (sent.cause & VIA_TIMER or cause not in self.news):
             self.unexplained[sent.kind].append(message)
+        if sent.cause & VIA_TIMER:
+            self.timed[sent.node, sent.kind].append(message)
         target = message.target if message.target in self._run.by_name else ""
         by_source = self._flights.setdefault((sent.what, target), {})
         flights = by_source.setdefault(message.claimed or sent.node, [])
@@ -302,7 +312,11 @@ class JoinedLog:
             case "class error":
                 self.class_error = entry.kind
             case "standing":
-                self.standing.append(entry)
+                self.standing[entry.node].append(entry)
+            case "dial" | "close":
+                self.stream_acts[cause_of(entry)].append(entry)
+            case "accepted" | "closed":
+                self.connections.add(entry)
             case "look":
                 self.states.append(entry)
             case _:
@@ -351,12 +365,13 @@ class JoinedLog:
         """Remove the first copy that is due by a time, and return its message."""
         for known_target in target, "":
             by_source = self._flights.get((payload, known_target), {})
-            sources = [source] if source in self._run.by_name else list(by_source)
-            links = [by_source[name] for name in sources if name in by_source]
-            for flights in links:
+            first = None
+            for name in [source] if source in self._run.by_name else by_source:
+                flights = by_source.get(name)
                 while flights and flights[0][2].is_settled:
                     heappop(flights)
-            first = min(filter(None, links), key=lambda link: link[0], default=None)
+                if flights and (first is None or flights[0] < first[0]):
+                    first = flights
             if first and first[0][0] <= by_s + self.skew_s:
                 return heappop(first)[2]
         return None

@@ -94,6 +94,8 @@ class Narrator:
             returned=step.returned if step else (),
             role=role,
             size_bytes=message.sent.what[1],
+            parent=story_message.parent,
+            origin=self._built.story.origin,
         )
 
     def _role_of(self, message: LoggedMessage, story_message: StoryMessage) -> str:

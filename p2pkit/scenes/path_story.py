@@ -1,6 +1,6 @@
 """The story of a path from a trace or a window, which lacks causes and bytes."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from typing import Any
 
 from msgspec.structs import replace
@@ -22,10 +22,11 @@ def story_of_path(path: Any, hops: Sequence[Hop], nodes: int) -> Story:
     event = path.event if isinstance(path, Record) else path
     story = Story(
         title=hops[0].label if hops else "",
-        origin=hops[0].source if hops else getattr(path, "node", ""),
+        origin=_origin_of(hops) if hops else getattr(path, "node", ""),
         shape="other",
         messages=[_message_of(hop, number) for number, hop in enumerate(hops, 1)],
         others=nodes - 1,
+        may_have_more_hops=not all(hop.is_exact for hop in hops),
     )
     if isinstance(event, Finished):
         _tell_operation(story, event, hops)
@@ -62,14 +63,9 @@ def _message_of(hop: Hop, number: int) -> StoryMessage:
     )
 
 
-def _referrer_of(step: Hop, earlier: Mapping[int, Hop]) -> int:
-    """Return the number of the step whose reply first named a step's peer, or 0."""
-    replies = [
-        (other.at_s + other.took_s, number)
-        for number, other in earlier.items()
-        if other.depth == step.depth - 1 and step.target in other.returned
-    ]
-    return min(replies)[1] if replies else 0
+def _origin_of(hops: Sequence[Hop]) -> str:
+    """Return where a path began, or else the first node that it is known to pass."""
+    return hops[0].origin or hops[0].source or hops[0].target
 
 
 def _is_broadcast(path: Any) -> bool:
@@ -91,26 +87,35 @@ def _tell_operation(story: Story, finished: Finished, hops: Sequence[Hop]) -> No
     story.shape = "lookup"
     story.route = "requests"
     story.key = finished.target
-    steps_by_number: dict[int, Hop] = {}
-    for message, hop in zip(story.messages, hops, strict=True):
-        _make_forward(message, hop, _referrer_of(hop, steps_by_number))
-        steps_by_number[message.number] = hop
-    asked = (message for message in story.messages if message.role != "lost")
-    mark_firsts(asked, story.origin)
+    _make_tree(story, hops)
+    # Only an answer shows that a request has arrived.
+    answered = (sent for sent, hop in zip(story.messages, hops, strict=True) if hop.ok)
+    mark_firsts(answered, story.origin)
+    reached = {hop.target for hop in hops if hop.ok}
+    is_open = any(hop.target not in reached for hop in hops)
+    story.is_lower_bound = is_open or story.may_have_more_hops
+    story.may_have_more_hops |= any(hop.depth > story.hops for hop in hops)
+    if story.title != "lookup":  # the steps lack what followed, such as a put's stores
+        story.title = f"lookup for {story.title}"
     story.sentence = sentence_of(story)
+    story.title = finished.verb
 
 
 def _tell_broadcast(story: Story, hops: Sequence[Hop]) -> None:
     story.title = "message"
     story.shape = "spreads"
     story.route = "copies"
-    first_at: dict[str, int] = {}
-    for message, hop in zip(story.messages, hops, strict=True):
-        _make_forward(message, hop, first_at.get(hop.source, 0))
-        first_at[hop.target] = message.number
+    _make_tree(story, hops)
     mark_firsts(story.messages, story.origin)
     story.notes = [FIRST_COPIES_ONLY]
+    reporting = {"", story.origin, *(hop.target for hop in hops)}
+    story.is_lower_bound = any(hop.source not in reporting for hop in hops)
     story.sentence = sentence_of(story)
+    if not hops[0].origin:  # no event says that it began there
+        subject = f"{story.origin}'s message"
+        story.sentence = story.sentence.replace(
+            subject, f"From {story.origin} on, the message", 1
+        )
 
 
 def _tell_steps(story: Story) -> None:
@@ -122,9 +127,10 @@ def _tell_steps(story: Story) -> None:
     story.sentence = f"{text}."
 
 
-def _make_forward(message: StoryMessage, hop: Hop, parent: int) -> None:
-    message.is_forward = True
-    message.parent = parent
-    message.hop = hop.depth
-    if message.role == "other":
-        message.role = "useful"
+def _make_tree(story: Story, hops: Sequence[Hop]) -> None:
+    for message, hop in zip(story.messages, hops, strict=True):
+        message.is_forward = True
+        message.parent = hop.parent
+        message.hop = hop.depth
+        if message.role == "other":
+            message.role = "useful"

@@ -87,10 +87,14 @@ def may_overshoot(
     last = way_back[0]
     answerers = [hit.source for hit in way_back if hit.sent.kind == last.sent.kind]
     answerer = answerers[-1]
+    is_new_request = len({step.sent.kind for step in way_out[:2]}) > 1
     if way_out[0].target == answerer:
         # A neighbor's response that is no `Reply` can count as a further step out.
-        return len({step.sent.kind for step in way_out if step.target == answerer}) > 1
-    if len({step.sent.kind for step in way_out[:2]}) > 1:
+        if len({step.sent.kind for step in way_out if step.target == answerer}) > 1:
+            return True
+        if not is_new_request or last is way_back[-1]:
+            return False
+    elif is_new_request:
         return True  # the last node got a new request, not a query that was passed on
     # Relays may change a hit's class, but they keep some news from the last node.
     asked = _fields_of(way_out[0], codec).values()

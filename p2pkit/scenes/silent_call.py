@@ -48,8 +48,7 @@ class SilentCall:
         titles = {
             entry.kind
             for entry in entries
-            if entry.way == "standing"
-            if entry.node == call.origin and entry.cause != call.cause
+            if entry.way == "standing" and entry.cause != call.cause
         }
         sent_s = (entry.at_s for entry in entries if entry.way == "sent")
         others = sum(call.began_s <= at_s <= call.ended_s for at_s in sent_s)

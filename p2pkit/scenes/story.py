@@ -68,6 +68,13 @@ class Account(Struct):
     packets: int = 0
     parts: dict[str, int] = {}  # empty if the bytes are not known
     is_estimate: bool = False  # TCP's segments are computed, not captured
+    dropped_bytes: int = 0  # of messages that never reached the wire, with headers
+    duplicated_bytes: int = 0  # of the copies that an injected fault added
+
+    @property
+    def sent_bytes(self) -> int:
+        """The size of all that the nodes sent, whatever faults made of it."""
+        return self.wire_bytes + self.dropped_bytes - self.duplicated_bytes
 
     @property
     def wire_bytes(self) -> int:
@@ -103,6 +110,7 @@ class Story(Struct, kw_only=True):
     spread_s: float | None = None  # until its rumor had reached the last new node
     rumor: str = ""  # the text of that, in quotes
     finders: list[str] = []  # nodes from which the result came, the earliest first
+    result_hops: int | None = None  # to the node that gave it, if that is known
     down: list[str] = []  # the receivers of the messages that were lost as `DOWN`
     held: dict[str, int] = {}  # how many of its messages wait at each paused node
     sentence: str = ""
@@ -114,6 +122,7 @@ class Story(Struct, kw_only=True):
     is_storm: bool = False  # nodes go on and on forwarding what they have seen
     is_complete: bool = True
     is_lower_bound: bool = False
+    may_have_more_hops: bool = False  # its events leave some hops open
 
     @property
     def forward(self) -> list[StoryMessage]:

@@ -212,7 +212,7 @@ def main_clause(error: str) -> str:
 def _finders(story: Story) -> str:
     if not story.finders:
         return ""
-    hop = max((message.hop for message in story.messages if message.leads), default=0)
+    hop = story.result_hops or 0
     first, *rest = story.finders
     return f" from {some_names([f'{first} (hop {hop})', *rest])}"
 
@@ -225,7 +225,8 @@ def _reach(story: Story, until: str) -> str:
     may_be_more = story.is_lower_bound and story.reached < story.others and not until
     verb = "reached at least" if may_be_more else "reached"
     reach = f"{verb} {story.reached:,} of {counted(story.others, 'other')}"
-    return f"{reach} in {counted(story.hops, 'hop')}" if story.hops else reach
+    bound = "at least " if story.may_have_more_hops else ""
+    return f"{reach} in {bound}{counted(story.hops, 'hop')}" if story.hops else reach
 
 
 def _fates(story: Story) -> Iterator[str]:

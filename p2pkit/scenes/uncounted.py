@@ -16,11 +16,10 @@ def uncounted(
     """
     causes = set[Cause]().union(*(members.sole_causes for members in memberships))
     nodes = set[str]().union(*(members.nodes for members in memberships))
-    titles = {
-        entry.kind
-        for entry in log.standing
-        if entry.node in nodes and cause_of(entry) not in causes
-    }
+    if not all(members.parents for members in memberships):
+        nodes.update(log.standing)  # any node may fetch what a call has left behind
+    standing = chain.from_iterable(log.standing.get(node, ()) for node in nodes)
+    titles = {entry.kind for entry in standing if cause_of(entry) not in causes}
     if not titles:
         return titles, 0
     counted = set[LoggedMessage]().union(*(members.parents for members in memberships))

@@ -813,7 +813,7 @@ class StreamEnd:
             node = self.node
             if node.streams.get(self.peer) is self:
                 del node.streams[self.peer]
-            node.call_soon(partial(node.notify_closed, self.peer))
+            node.call_soon(partial(node.notify_closed, self.peer, self._client))
 
     def _delay_s(self, size: int) -> float | None:
         ends = self.node.me.address, self.other.node.me.address
@@ -897,10 +897,12 @@ class SimStreamNode(SimNode):
         """Call the protocol's `on_connected`, unless the stream has closed since."""
         if end.is_open:
             self.cause = self._connect_causes.pop(end.peer, 0)
+            self._report_stream("open", end.peer, end._client)
             self.guard(self.protocol.on_connected, end.peer)
 
-    def notify_closed(self, peer: Address) -> None:
+    def notify_closed(self, peer: Address, client: Address | None = None) -> None:
         self.cause = self._connect_causes.pop(peer, 0)
+        self._report_stream("closed", peer, client)
         self.guard(self.protocol.on_closed, peer)
 
     def link_delay_s(self, source: Address, to: Address, size: int) -> float | None:
@@ -1024,6 +1026,7 @@ class SimStreamContext(SimContext):
 
     def close(self, to: Address) -> None:
         if (end := self._node.streams.get(to)) is not None:
+            self._node._report_stream("close", to, end._client)
             end.close()
 
 

@@ -16,6 +16,7 @@ import numpy as np
 from p2pkit.core import LocalProtocolError
 from p2pkit.observe.capture.ledger import Ledger
 from p2pkit.scenes.cost import Cost
+from p2pkit.scenes.story import PARTS
 from p2pkit.view.model.layout import natural_key
 from p2pkit.view.model.picture import PART_COLORS
 from p2pkit.view.plots import (
@@ -39,6 +40,9 @@ LAYER_STYLES = (
 )  # fmt: skip
 """Color and hatching of each layer, in the order of `LAYERS`."""
 
+DROPPED = "dropped before the wire"
+DROPPED_STYLE = "#ffffff", "\\\\"
+
 MAX_TICK_LABELS = 32
 """Maximum number of node names along an axis, to keep them legible."""
 
@@ -59,17 +63,21 @@ def overhead(ledgers: Mapping[str, Ledger | Cost], ax: Axes | None = None) -> Ax
     """Plot what the bytes on the wire were spent on, with a bar per measurement.
 
     `ledgers` maps each bar's label to a result of `measure_cost`, for its bytes by
-    purpose; or to one of ``packets.ledger()``, for the bytes per useful byte, by layer.
+    purpose and those that faults dropped; or to one of ``packets.ledger()``, for the
+    bytes per useful byte, by layer.
     """
     parts = overheads(ledgers)
     ax = axes_or_new(ax)
     costs = [cost for cost in ledgers.values() if isinstance(cost, Cost)]
     if costs:
-        labels = {part: part for part in costs[0].parts}
+        labels = {part: part for part in (*PARTS, DROPPED)}
         hatches = (hatch for _, hatch in LAYER_STYLES)
         styles = tuple(zip(PART_COLORS.values(), hatches, strict=True))
+        styles += (DROPPED_STYLE,)
         totals = list(map(_total_text, costs))
-        ax.set(xlabel="bytes on the wire", title="What the calls cost")
+        has_drops = any(DROPPED in bar for bar in parts.values())
+        unit = "bytes on the wire, and dropped" if has_drops else "bytes on the wire"
+        ax.set(xlabel=unit, title="What the calls cost")
         ax.locator_params(axis="x", nbins=3)
         ax.xaxis.set_major_formatter("{x:,.0f}")
     else:
@@ -80,7 +88,7 @@ def overhead(ledgers: Mapping[str, Ledger | Cost], ax: Axes | None = None) -> Ax
         ax.set_title("What a useful byte costs")
     left = dict.fromkeys(parts, 0.0)
     for (layer, label), (color, hatch) in zip(labels.items(), styles, strict=False):
-        wide = [parts[name][layer] for name in parts]
+        wide = [parts[name].get(layer, 0) for name in parts]
         if any(wide):
             ax.barh(
                 list(parts),
@@ -93,7 +101,7 @@ def overhead(ledgers: Mapping[str, Ledger | Cost], ax: Axes | None = None) -> Ax
                 height=0.6,
                 label=label,
             )
-        left = {name: left[name] + parts[name][layer] for name in parts}
+        left = {name: left[name] + parts[name].get(layer, 0) for name in parts}
     for row, whole in enumerate(left.values()):
         ax.annotate(f" {totals[row]}", (whole, row), va="center", fontsize=9)
     room = 1.4 if costs else 1.22  # for the totals
@@ -104,8 +112,9 @@ def overhead(ledgers: Mapping[str, Ledger | Cost], ax: Axes | None = None) -> Ax
 
 
 def _total_text(cost: Cost) -> str:
-    bound = "≥ " if cost.is_lower_bound else ""
-    return f"{bound}{cost.wire_bytes:,}"
+    bound = "≈ " if cost._total.is_estimate else ""
+    bound = "≥ " if cost.is_lower_bound else bound
+    return f"{bound}{cost.wire_bytes + cost._total.dropped_bytes:,}"
 
 
 def node_traffic(packets: Any, ax: Axes | None = None) -> Axes:
@@ -296,7 +305,8 @@ def overheads(ledgers: Mapping[str, Ledger | Cost]) -> dict[str, dict[str, float
 
     Useful bytes are the payload according to the nodes' counters, even if it never
     reached the wire. A capture's parts add up to its wire bytes per payload byte.
-    For results of `measure_cost`, it returns their bytes by purpose.
+    For results of `measure_cost`, it returns their bytes by purpose, and any that were
+    dropped.
     """
     if len({isinstance(ledger, Cost) for ledger in ledgers.values()}) > 1:
         reason = "costs and ledgers have different units: give cost.packets.ledger()"
@@ -305,6 +315,8 @@ def overheads(ledgers: Mapping[str, Ledger | Cost]) -> dict[str, dict[str, float
     for name, ledger in ledgers.items():
         if isinstance(ledger, Cost):
             by_capture[name] = dict(ledger.parts)
+            if dropped_bytes := ledger._total.dropped_bytes:
+                by_capture[name][DROPPED] = dropped_bytes
             continue
         useful = ledger.said_bytes or 1
         payload = useful + ledger.group_bytes("before the wire")

@@ -7,20 +7,23 @@ differ in dashes as well as color, and legends are placed beside the axes.
 
 from __future__ import annotations
 
+import statistics
 from collections import Counter
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any
 
-from p2pkit.core import Counters, LocalProtocolError, Record
+from p2pkit.core import Counters, LocalProtocolError, Record, validate
 from p2pkit.core.libraries import load as load_module
 from p2pkit.core.trace import Trace
-from p2pkit.observe.paths import operations
+from p2pkit.observe.paths import operations, result_hops
 from p2pkit.view import series
 from p2pkit.view.model.picture import MESSAGE_COLORS, message_colors
 from p2pkit.view.text import escape_mathtext
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
+
+    from p2pkit.scenes.cost import Cost
 
 SENT_COLOR = "#31688e"
 RECEIVED_COLOR = "#b8c9d6"
@@ -33,37 +36,76 @@ MAX_CURVES = len(MESSAGE_COLORS)
 """Maximum number of curves; the least frequent message types are summed into one."""
 
 
-def hops(trace: Trace, verb: str | None = None, ax: Axes | None = None) -> Axes:
-    """Draw how many hops the finished operations needed, as a histogram.
+def hops(trace: Cost | Trace, verb: str | None = None, ax: Axes | None = None) -> Axes:
+    """Draw the hops to the node that gave each call's result, as a histogram.
 
-    With a `verb`, such as ``lookup``, only its operations count.
+    `trace` is a result of `measure_cost`, or a cluster's trace. With a `verb`, such as
+    ``get``, only the calls of that method count. The title says how many are left out,
+    because they have no result or its source is unknown.
+
+    Raises
+    ------
+    LocalProtocolError
+        If a trace does not know the hops, as when nodes pass a query on.
     """
-    counts = Counter(int(row["hops"]) for row in operations(trace, verb))
+    if isinstance(trace, Iterable):
+        values = result_hops(trace, verb)
+    else:
+        values = _column(trace, verb, "result_hops")
+    counts = Counter(int(value) for value in values if value is not None)
     ax = axes_or_new(ax)
     ax.bar(list(counts), list(counts.values()), color=SENT_COLOR, width=0.8)
-    if counts:
-        ax.set_xticks(range(min(counts), max(counts) + 1))
-    ax.set_xlabel("hops to the nearest node that answered")
-    ax.set_ylabel(f"{verb or 'operation'}s")
-    ax.set_title(f"Hops (n = {sum(counts.values()):,})")
+    ticker = load_module("matplotlib.ticker", "view")
+    for axis in (ax.xaxis, ax.yaxis):
+        axis.set_major_locator(ticker.MaxNLocator(integer=True, min_n_ticks=1))
+    ax.set(xlabel="hops to the node that gave the result", ylabel=_calls_label(verb))
+    left_out = len(values) - counts.total()
+    remark = (
+        f"; {left_out:,} left out: no result, or no known source" if left_out else ""
+    )
+    ax.set_title(f"Hops (n = {counts.total():,}{remark})")
     return ax
 
 
-def latency(trace: Trace, verb: str | None = None, ax: Axes | None = None) -> Axes:
-    """Draw how long the finished operations took, in milliseconds, as a histogram.
+def _column(cost: Cost, verb: str | None, name: str) -> list[Any]:
+    """Return a column of `Cost.calls` for the calls of a method; None if missing."""
+    is_cost = hasattr(cost, "_rows")
+    validate(
+        is_cost, "give a result of measure_cost, or cluster.trace", cost, TypeError
+    )
+    cost._require_measured()
+    methods = sorted({row["method"] for row in cost._rows})
+    wanted = f"verb must be a method that the block has called ({', '.join(methods)})"
+    validate(verb in (None, *methods), wanted, verb, LocalProtocolError)
+    return [row[name] for row in cost._rows if verb in (None, row["method"])]
 
-    A line marks the median. `verb` is as for `hops`.
+
+def _calls_label(verb: str | None) -> str:
+    return f"calls of {verb}" if verb else "calls"
+
+
+def latency(
+    trace: Cost | Trace, verb: str | None = None, ax: Axes | None = None
+) -> Axes:
+    """Draw how long the calls took to return, in milliseconds, as a histogram.
+
+    A line marks the median. `trace` and `verb` are as for `hops`.
     """
-    took = sorted(float(row["took_ms"]) for row in operations(trace, verb))
+    if isinstance(trace, Iterable):
+        took = sorted(float(row["took_ms"]) for row in operations(trace, verb))
+    else:
+        times_s = _column(trace, verb, "took_s")
+        took = sorted(1000 * took_s for took_s in times_s if took_s is not None)
+    took = [round(took_ms, 6) for took_ms in took]  # no bins fit in a rounding error
     ax = axes_or_new(ax)
     ax.hist(took, bins=min(40, max(5, len(took) // 5)), color=SENT_COLOR)
     if took:
-        median = took[len(took) // 2]
+        median = statistics.median(took)
         ax.axvline(median, color="#000000", linestyle="--")
         top = ax.get_ylim()[1]
         ax.set_ylim(0, top * 1.15)  # leave space for the label above the bars
         ax.annotate(f" median {median:.3g} ms", (median, top * 1.05))
-    ax.set(xlabel="milliseconds", ylabel=f"{verb or 'operation'}s")
+    ax.set(xlabel="milliseconds", ylabel=_calls_label(verb))
     ax.set_title(f"Latency (n = {len(took):,})")
     return ax
 

@@ -12,7 +12,7 @@ from p2pkit.core import Counters, LocalProtocolError, Record
 from p2pkit.core._guests import refuse_guest
 from p2pkit.core.trace import Trace
 from p2pkit.observe.frames import Film, MessageTransit
-from p2pkit.observe.paths import hops_of, news_of
+from p2pkit.observe.paths import news_of
 from p2pkit.view.model.layout import overlay_of
 from p2pkit.view.model.picture import MEASURES, measure_nodes
 
@@ -138,7 +138,7 @@ def coverage(trace: Iterable[Record], news: Any) -> list[tuple[float, int]]:
     trace : iterable of Record
         The events.
     news : Record or id
-        An event with a sender, or the message's id; see `hops_of`.
+        An event with a sender, or the message's id; see `observe.paths.hops_of`.
 
     Returns
     -------
@@ -147,8 +147,10 @@ def coverage(trace: Iterable[Record], news: Any) -> list[tuple[float, int]]:
         The origin is counted from the first event on.
     """
     records = trace if isinstance(trace, Trace) else list(trace)
-    received_s = sorted(hop.at_s for hop in hops_of(news, records))
-    times = sorted({news_of(news, records)[0].at_s, *received_s})
+    receipts = news_of(news, records)
+    firsts = {receipt.node: receipt for receipt in reversed(receipts)}.values()
+    received_s = sorted(first.at_s for first in firsts if first.sender is not None)
+    times = sorted({receipts[0].at_s, *received_s})
     return [(at_s, 1 + bisect_right(received_s, at_s)) for at_s in times]
 
 

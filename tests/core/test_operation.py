@@ -55,7 +55,8 @@ def test_finished_event_includes_the_steps():
 
     operation.finish([])
 
-    assert operation.event() == Finished(3, "lookup", 9, True, 1.5, operation.steps)
+    call = 3, "lookup", 9, True, 1.5
+    assert operation.event() == Finished(*call, operation.steps, is_empty=True)
 
 
 def test_finished_event_of_a_failure_is_not_ok():

@@ -165,6 +165,8 @@ def test_says_that_a_tap_lacks_the_acknowledgments_of_a_stream():
             cluster[0].dial(peer)
 
     assert "lack TCP's acknowledgments" in str(cost)
+    assert cost.is_lower_bound
+    assert cost.calls().is_lower_bound.all()
 
 
 def test_a_datagram_that_a_fault_drops_costs_nothing_and_only_that_is_printed(capsys):
@@ -249,7 +251,7 @@ def test_says_what_it_waits_for_after_a_silence(monkeypatch, capsys, method, awa
         with measure_cost(cluster, source="tap", timeout_s=0.2):
             getattr(cluster[1], method)()
         assert "waiting" not in capsys.readouterr().err.lower()
-        monkeypatch.setattr("p2pkit.scenes.cost.LONG_WAIT_S", 0.0)
+        monkeypatch.setattr("p2pkit.scenes.measured_calls.LONG_WAIT_S", 0.0)
         with measure_cost(cluster, source="tap", timeout_s=1):
             getattr(cluster[1], method)()
 
@@ -257,7 +259,7 @@ def test_says_what_it_waits_for_after_a_silence(monkeypatch, capsys, method, awa
 
 
 def test_names_the_partition_that_it_waits_for(monkeypatch, capsys):
-    monkeypatch.setattr("p2pkit.scenes.cost.LONG_WAIT_S", 0.0)
+    monkeypatch.setattr("p2pkit.scenes.measured_calls.LONG_WAIT_S", 0.0)
     with started(Pusher) as cluster:
         connect(cluster, 0, 1)
         cluster.partition([[0], [1]])
@@ -316,7 +318,9 @@ def test_names_a_storm_once_while_it_still_waits(monkeypatch, capsys):
 
 
 def test_a_burst_that_ends_is_not_called_a_storm(monkeypatch, capsys):
-    monkeypatch.setattr("p2pkit.scenes.cost._BURST_S", 30.0)  # for a slow machine
+    monkeypatch.setattr(
+        "p2pkit.scenes.measured_calls._BURST_S", 30.0
+    )  # for a slow machine
     with started(EchoToAll, 3) as cluster:
         cluster.link(latency=0.001)
         cluster[0].limit(200)
@@ -350,7 +354,7 @@ class AnnouncedEcho(Echo):
 def test_one_token_that_circles_is_not_called_a_storm(
     monkeypatch, capsys, kind, packets
 ):
-    monkeypatch.setattr("p2pkit.scenes.cost._BURST_S", 0.0)
+    monkeypatch.setattr("p2pkit.scenes.measured_calls._BURST_S", 0.0)
     with started(kind, 3) as cluster:
         cluster.link(latency=0.002)
         cluster[0].limit(200)
@@ -378,7 +382,7 @@ class FloodOnce(Protocol):
 
 
 def test_a_slow_flood_on_a_full_mesh_is_not_called_a_storm(monkeypatch, capsys):
-    monkeypatch.setattr("p2pkit.scenes.cost._BURST_S", 0.0)
+    monkeypatch.setattr("p2pkit.scenes.measured_calls._BURST_S", 0.0)
     with Cluster(FloodOnce, 60, processes=2, progress="none") as cluster:
         cluster.wait_ready().link(latency=0.8)
         with measure_cost(cluster, source="tap") as cost:

@@ -11,6 +11,7 @@ from p2pkit.core import ClusterError, Message, MsgpackCodec, Protocol
 from p2pkit.faults import Uniform
 from p2pkit.protocols import Floodsub
 from p2pkit.scenes import cost as cost_module
+from p2pkit.scenes.measured_calls import MAX_POLL_S
 from tests.support.private_network import needs_private_network
 
 pytestmark = [
@@ -97,7 +98,7 @@ def after_the_call(monkeypatch):
     advance = RealCarrier.advance
 
     def act_and_advance(carrier, seconds):
-        if seconds > cost_module.MAX_POLL_S:
+        if seconds > MAX_POLL_S:
             due = actions.copy()
             actions.clear()
             for action in due:

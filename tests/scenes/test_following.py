@@ -76,6 +76,8 @@ def test_paths_losses_captions_and_cost_of_every_scene_agree_with_the_trace(name
     assert not any(one.legend and one.legend.error for one in played["pictures"])
     assert cost["hops"] <= len({one["target"] for one in hops if one["ok"]})
     payload_bytes = sum(key[3] * n for key, n in drawn.items())
+    # A message that a fault has dropped was never on the wire.
+    payload_bytes -= sum(one["size_bytes"] for one in hops if not one["ok"])
     assert cost["wire_bytes"] - cost["header_bytes"] >= payload_bytes
     assert cost["result_s"] == pytest.approx(outcome.ended_s - outcome.began_s)
 

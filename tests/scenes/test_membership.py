@@ -260,14 +260,16 @@ class Outbox(Node):
 @pytest.mark.slow
 def test_a_silent_call_is_exact_unless_a_timer_may_send_for_it():
     with Cluster(Outbox, 2, 1, progress="none").wait_ready() as cluster:
-        cluster[0].tick()
-        bounds = []
+        with measure_cost(cluster) as cost:
+            cluster[1].queue()
+        bounds = [cost.is_lower_bound]
+        cluster[0].tick()  # it may also fetch from the other node
         for call in cluster[0].queue, cluster[0].read, cluster[1].queue:
             with measure_cost(cluster) as cost:
                 call()
             bounds.append(cost.is_lower_bound)
 
-    assert bounds == [True, True, False]
+    assert bounds == [False, True, True, True]
 
 
 def test_a_class_says_which_of_its_messages_are_useful():

@@ -495,14 +495,14 @@ class Population:
         if self._log is not None:
             self._log.install()
 
-    def do_follow(self, cause: int, has_looks: bool) -> LogPart:
+    def do_follow(self, cause: int, has_looks: bool, calls: int = 1) -> LogPart:
         """Log the cause of every message; return the rest of any earlier log."""
         rest = self.do_causes(is_idle=True)
         if self._log is not None:
             self._log.stop()
             cause = min(cause, self._log.cause)  # two threads may begin operations
         numbers = self._receipt_numbers
-        self._log = CauseLog(self.nodes, self.driver, numbers, cause, has_looks)
+        self._log = CauseLog(self.nodes, self.driver, numbers, cause, has_looks, calls)
         return rest
 
     def do_causes(self, is_idle: bool) -> LogPart:

@@ -18,7 +18,6 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import chain
 from math import inf
-from sys import maxsize
 from typing import Any
 
 from p2pkit.cluster.control.hosts import Hosts
@@ -43,8 +42,8 @@ PAUSE_S = 0.2
 MAX_CANDIDATES = 16
 """Maximum calls that are followed although they have sent nothing yet."""
 
-MAX_MEASURED = 100
-"""Maximum calls of one measurement, each of which reads the log of them all."""
+MAX_CALLS_PER_LOG = 256
+"""Maximum calls of an unwatched measurement for which the hosts keep one log."""
 
 MAX_REPLACED = 100
 """Maximum earlier operations that are kept, so that a recording can show them."""
@@ -81,7 +80,6 @@ class FollowedOperation:
     is_broadcast: bool = False
     is_repeated: bool = False  # later calls of its method were not followed
     is_cut: bool = False  # a host's log has ended
-    is_measured: bool = False  # it keeps its entries, since it has several readers
     is_open: bool = True  # it still gets entries
     entries: list[LogEntry] = field(default_factory=list)  # not taken yet
     due: dict[str, list[Due]] = field(default_factory=dict)  # after those, by host
@@ -92,12 +90,11 @@ class FollowedOperation:
     captured: tuple[int, Any] | None = None
     alive_after: set[str] | None = None  # `alive` of the operation that replaced it
 
-    def frozen(self, taken: int) -> "FollowedOperation":
-        """Return a copy that stays as it is, with the entries after those `taken`."""
-        entries = self.entries[taken:]
-        return replace(
-            self, entries=entries, due={**self.due}, streams={**self.streams}
-        )
+    def drain(self) -> "FollowedOperation":
+        """Return a copy that stays as it is, and takes the entries with it."""
+        state = replace(self, due={**self.due}, streams={**self.streams})
+        self.entries = []
+        return state
 
     def open_streams(self) -> Iterator[tuple[str, Address, Address]]:
         """Yield the node, the peer and the client address of each open stream end."""
@@ -162,7 +159,12 @@ class FollowedOperations:
         self._newest: FollowedOperation | None = None  # unless later ones were skipped
         self._candidates: list[FollowedOperation] = []
         self._measured: list[FollowedOperation] | None = None
-        self._log = SKIPPED  # the hosts' log is named by the latest cause
+        self._block: FollowedOperation | None = None  # gets the entries of them all
+        self._feeds: Sized = ()  # of the measured run
+        self._room = 0  # for how many more measured calls the hosts' log is meant
+        self._alive: set[str] = set()
+        self._cause = SKIPPED  # of the latest operation
+        self._log = SKIPPED  # the hosts' log is named by the cause that began it
         self._skipped = 0  # calls since that log began
         self._is_crowded = False  # they have sent messages
         self._silent_methods: set[str] = set()  # their last call sent nothing
@@ -202,6 +204,7 @@ class FollowedOperations:
             reason = "this cluster's calls are already measured: end that block first"
             raise CaptureError(reason)
         self._measured = []
+        self._feeds = feeds
         self.unmeasured = 0
         self.viewers.add(self)
         try:
@@ -211,39 +214,67 @@ class FollowedOperations:
             with self._lock:
                 if not (self.viewers or feeds):
                     self._close_all()
-                self._measured = None
+                self._measured = self._block = None
+                self._room = 0
             self._limit_log()
 
     def begin(
         self, title: str, origin: str, *, is_action: bool, has_looks: bool = True
     ) -> FollowedOperation:
         """Have all hosts log for a new operation, whose calls must carry its cause."""
-        if len(self._measured or ()) >= MAX_MEASURED:
-            reason = (
-                f"cannot measure more than {MAX_MEASURED} calls in one block: make "
-                "fewer, or use cluster.capture() for all traffic"
-            )
-            raise CaptureError(reason)
-        alive = {node.name for node in self._hosts.records if node.state != "dead"}
-        now_s = self._hosts.carrier.now()
+        operation = self._new(title, origin, is_action=is_action)
         with self._lock:
-            self._log -= 2
-            self._skipped = 0
-            self._is_crowded = False
-            operation = FollowedOperation(
-                title, origin, self._log, now_s, is_action, alive
-            )
-            if self._measured is not None:
-                operation.is_measured = True
-                self._measured.append(operation)
             self._newest = operation
             self._candidates.append(operation)
             del self._candidates[:-MAX_CANDIDATES]
-        self._fetch("follow", operation.cause, has_looks)
-        operation.began_s = self._hosts.carrier.now()
+        self._begin_log(operation, has_looks=has_looks)
         with self._lock:  # only now, so that the one before has all its entries
             if is_action and operation in self._candidates:
                 self._show(operation)
+        return operation
+
+    def _new(self, title: str, origin: str, *, is_action: bool) -> FollowedOperation:
+        alive = {node.name for node in self._hosts.records if node.state != "dead"}
+        now_s = self._hosts.carrier.now()
+        with self._lock:
+            if alive != self._alive:
+                self._alive = alive
+                self._room = 0  # a new host has no log
+            self._cause -= 2
+            operation = FollowedOperation(
+                title, origin, self._cause, now_s, is_action, self._alive
+            )
+            if self._measured is not None:
+                self._measured.append(operation)
+                if self._block is None:
+                    self._block = replace(operation, entries=[], due={}, streams={})
+        return operation
+
+    def _begin_log(
+        self, operation: FollowedOperation, *, has_looks: bool, calls: int = 1
+    ) -> None:
+        """Replace the hosts' log with one for an operation and the next `calls`."""
+        with self._lock:
+            self._log = min(self._log, operation.cause)
+            self._skipped = 0
+            self._is_crowded = False
+            self._room = calls - 1
+        self._fetch("follow", operation.cause, has_looks, calls)
+        operation.began_s = self._hosts.carrier.now()
+
+    def _begin_undrawn(self, verb: str, node: str) -> FollowedOperation:
+        """Begin a call that is only measured; most share the log of earlier ones."""
+        operation = self._new(verb, node, is_action=False)
+        operation.is_open = False
+        self._newest = None
+        if self._room:
+            self._room -= 1
+            return operation
+        for drawn in self._open():
+            drawn.is_repeated |= drawn.title == verb
+        # A small block gets little room, so that a storm soon fills its log.
+        calls = min(len(self._measured or ()), MAX_CALLS_PER_LOG)
+        self._begin_log(operation, has_looks=False, calls=calls)
         return operation
 
     def end(self, operation: FollowedOperation, result: Any, error: str = "") -> None:
@@ -253,7 +284,8 @@ class FollowedOperations:
         operation.error = error
         operation.ended_s = self._hosts.carrier.now()
         if operation.has_sent or operation.is_action or not operation.is_open:
-            self._limit_log()
+            if not self.is_measuring:  # else the log has no end yet
+                self._limit_log()
             return
 
         def on_stored(_: object) -> None:
@@ -279,8 +311,8 @@ class FollowedOperations:
     ) -> Future[Any]:
         """Return ``start(cause)``. Follow that call, unless it is late in a loop."""
         number = self.loops.count(verb)
-        is_late = number > CALLS_PER_LOOP and self._measured is None
-        if is_late or self._is_in_callback():
+        is_late = number > CALLS_PER_LOOP
+        if (is_late and not self.is_measuring) or self._is_in_callback():
             reply = start(SKIPPED)
             reply.add_done_callback(self.loops.note_busy)
             self._newest = None
@@ -296,7 +328,10 @@ class FollowedOperations:
         is_small = len(self._hosts.records) <= MAX_NODES_WITH_LOOKS
         is_single = number == 1 and not is_batch
         has_looks = is_small and is_single and verb not in self._silent_methods
-        operation = self.begin(verb, node, is_action=False, has_looks=has_looks)
+        if is_late and not self._feeds and self.viewers <= {self}:
+            operation = self._begin_undrawn(verb, node)
+        else:
+            operation = self.begin(verb, node, is_action=False, has_looks=has_looks)
         operation.texts = [text for text in arguments if isinstance(text, str | bytes)]
         try:
             reply = start(operation.cause)
@@ -312,27 +347,31 @@ class FollowedOperations:
         if self._open():
             self._fetch("causes", True)
 
-    def take(self, operation: FollowedOperation, taken: int) -> FollowedOperation:
-        """Return an operation as it is now, with the entries after those `taken`."""
+    def take(self, operation: FollowedOperation) -> FollowedOperation:
+        """Return an operation as it is now, with the entries since the last time."""
         if operation.is_open:
             self.collect()
         with self._lock:
-            state = operation.frozen(taken if operation.is_measured else 0)
-            if not operation.is_measured:
-                operation.entries = []
-            return state
+            return operation.drain()
 
-    def take_measured(self, taken: int) -> list[FollowedOperation]:
-        """Return the measured operations; the first has the new entries of them all."""
-        self.collect()
-        with self._lock:
-            first, *later = self._measured or []
-            return [first.frozen(taken), *(call.frozen(maxsize) for call in later)]
+    def take_measured(
+        self, calls: Iterable[FollowedOperation]
+    ) -> tuple[FollowedOperation, list[FollowedOperation]]:
+        """Return what `take` does for the whole block, and some calls as of then."""
+        assert self._block is not None
+        block = self.take(self._block)
+        return block, [
+            replace(call, is_open=block.is_open, logged_until_s=block.logged_until_s)
+            for call in calls
+        ]
+
+    def renew_log(self, host: int) -> None:
+        """Have a restarted host log for the measurement that is under way."""
+        if self._block is not None:
+            self._hosts.carrier.begin(host, "follow", self._log, False, self._room + 1)
 
     def release(self, operation: FollowedOperation) -> None:
         """Log no more for an operation, which a reader has seen to its end."""
-        if operation in (self._measured or ()):
-            return  # its log may serve the other calls of its block
         operation.is_open = False
         if not self._skipped:
             self.loops.reset()
@@ -365,14 +404,13 @@ class FollowedOperations:
         self._candidates = []
 
     def _open(self) -> list[FollowedOperation]:
-        known = dict.fromkeys((self._shown, *self._candidates, *(self._measured or ())))
+        known = dict.fromkeys((self._shown, *self._candidates, self._block))
         return [operation for operation in known if operation and operation.is_open]
 
     def _show(self, operation: FollowedOperation) -> None:
         later = self._candidates[self._candidates.index(operation) + 1 :]
-        if self._shown is not None and self._shown not in (self._measured or ()):
-            self._shown.is_open = False
         if self._shown is not None:
+            self._shown.is_open = False
             self._shown.alive_after = operation.alive
             self.replaced.append(self._shown)
             while sum(len(x.entries) for x in self.replaced) > MAX_REPLACED_ENTRIES:
@@ -415,8 +453,6 @@ class FollowedOperations:
             self._limit_log()
 
     def _logs_until_s(self, operation: FollowedOperation) -> float:
-        if operation in (self._measured or ()):
-            return inf
         return -inf if operation.is_silent else operation.deadline_s
 
     def _on_entries(self, storing: Future[None], reply: Future[LogPart]) -> None:
@@ -483,7 +519,7 @@ def _active_causes(entries: list[LogEntry]) -> tuple[set[int], set[int]]:
         cause = entry.cause
         if cause >= 0:
             continue
-        if entry.way in ("sent", "unfollowed"):
+        if entry.way in ("sent", "unfollowed", "dial"):
             senders.add(cause & ~VIA_TIMER)
         elif entry.way == "event" and begins_broadcast(entry.what):
             broadcasters.add(cause & ~VIA_TIMER)

@@ -90,6 +90,7 @@ class Watchers:
 
     def on_host_restarted(self, host: int) -> None:
         """Resume the reports of a restarted host."""
+        self.operations.renew_log(host)
         with self._lock:
             if self._watchers:
                 self._hosts.carrier.begin(host, "watch", self._sample_size())

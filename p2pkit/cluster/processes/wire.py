@@ -120,15 +120,15 @@ def _as_row(record: Record) -> Record | tuple[Any, ...]:
     if not all(type(x) is Step and type(x.returned) is tuple for x in event.steps):
         return record
     hash(event)  # raises unless `_shared` can take its values
-    *head, steps, error = astuple(event)
-    return record.at_s, record.node, head, list(map(astuple, steps)), error
+    *head, steps, error, is_empty = astuple(event)
+    return record.at_s, record.node, head, list(map(astuple, steps)), error, is_empty
 
 
 def unpack_record(row: Record | tuple[Any, ...]) -> Record:
     """Return the record for an item of the list that `pack_records` has packed."""
     if isinstance(row, Record):
         return row
-    at_s, node, (number, verb, target, ok, began_s), step_rows, error = row
+    at_s, node, (number, verb, target, ok, began_s), step_rows, error, is_empty = row
     steps = []
     times_s: dict[float, float] = {}  # requests that are sent together share theirs
     for peer, hop, asked_s, ended_s, outcome, returned in step_rows:
@@ -137,7 +137,7 @@ def unpack_record(row: Record | tuple[Any, ...]) -> Record:
         ids = tuple(map(_shared, returned))
         steps.append(Step(_shared(peer), hop, asked_s, ended_s, _shared(outcome), ids))
     call = number, _shared(verb), _shared(target)
-    event = Finished(*call, ok, began_s, tuple(steps), error)
+    event = Finished(*call, ok, began_s, tuple(steps), error, is_empty)
     return Record(at_s, _shared(node), event)
 
 

@@ -60,6 +60,10 @@ Way = Literal[
     "lost",  # an earlier one is
     "refused",  # the node rejects the message that it has just heard
     "unfollowed",  # a crafted packet that is no message, such as a TCP segment
+    "dial",  # a stream that the node has asked for is open; without a client, refused
+    "accepted",  # a peer's stream is open
+    "close",  # the node closes a stream
+    "closed",  # it is told that a stream has ended
     "woken",  # a task goes on
     "standing",  # a timer or a task that may send for any call; see ``standing.py``
     "event",
@@ -76,7 +80,7 @@ class LogEntry(Struct, gc=False):
     at_s: float
     node: str
     way: Way
-    cause: int  # for ``heard`` and ``woken``, a new number
+    cause: int  # for ``heard``, ``woken``, ``accepted`` and ``closed``, a new number
     kind: str  # the class of the message or event, or else a reason
     # A payload's prefix and size, an event, or a look from `read_look`. For ``woken``,
     # the task's earlier cause and that of the handler that woke it.
@@ -84,9 +88,9 @@ class LogEntry(Struct, gc=False):
     peer: Address = ("", 0)
     # The injected delay of each copy that is sent; for a loss, what was left of it.
     delays_s: tuple[float, ...] = ()
+    client: Address | None = None  # identifies its stream, if that is open
     # Only for ``sent``
     is_stream: bool = False
-    client: Address | None = None  # identifies its stream, if that is open
     is_reply: bool = False
     is_useful: bool | None = None  # None if its class does not say
     # Only if its sender is not a node: its source address, and its whole payload
@@ -127,7 +131,8 @@ class CauseLog:
 
     It also logs events, and the look of a node after each of its reactions.
     `numbers` yields the numbers of receipts, which must be even and never repeat.
-    `cause` is that of the operation for which the log began.
+    `cause` is that of the operation for which the log began; it has room for the
+    entries of a number of `calls`.
     """
 
     sends = hears = True
@@ -140,6 +145,7 @@ class CauseLog:
         numbers: Iterator[int],
         cause: int,
         has_looks: bool,
+        calls: int = 1,
     ) -> None:
         self.cause = cause
         self._nodes = nodes
@@ -150,7 +156,7 @@ class CauseLog:
         self._until_s = self._looks_until_s = inf
         self._entries: list[LogEntry] = []
         self._count = 0
-        self._max_count = MAX_ENTRIES
+        self._max_count = self._room = calls * MAX_ENTRIES
         self._quota: int | None = None
         self._is_stopped = False
         self._due_at_end: list[Due] = []
@@ -190,7 +196,7 @@ class CauseLog:
         self._looks_until_s = inf if until_s == inf else self._now() + MAX_LOOKS_S
         if entries != self._quota:  # the same limit again does not renew it
             self._quota = entries
-            self._max_count = min(self._count + (entries or MAX_ENTRIES), MAX_ENTRIES)
+            self._max_count = min(self._count + (entries or self._room), self._room)
         if entries is not None:
             self._end_looks()
         if self._now() > until_s and not self._is_stopped:
@@ -270,6 +276,21 @@ class CauseLog:
         if data is not self._hearing:  # it could not be decoded
             self._log_receipt(node.name, peer, data)
         self._log(node.name, "refused", reason, identify(data), peer)
+
+    def on_stream(
+        self, node: Node, change: str, peer: Address, client: Address | None
+    ) -> None:
+        """Log a change of a stream; one that the node is told of is a new cause."""
+        way: Way = "close"
+        if change == "open":
+            way = "accepted" if client == peer else "dial"
+        elif change == "closed":
+            way = "closed" if client else "dial"
+        if way in ("accepted", "closed") and node.name in self._nodes:
+            self._log_looks()
+            self._nodes[node.name].cause = next(self._numbers)
+        if entry := self._log(node.name, way, "", (b"", 0), peer):
+            entry.client = client
 
     def on_wake(self, node: Node, own: int, kind: str) -> int:
         """Return a new cause for a task, which stands for its `own` and the node's."""

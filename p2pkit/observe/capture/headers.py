@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import socket
 import struct
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, fields
 from typing import Any, NamedTuple
@@ -280,6 +281,17 @@ class Endpoints:
             names.get(text) or lone.get(address[0]) or text
             for address, text in zip(self.addresses, self.texts, strict=True)
         ]
+
+    def named_by_host(self, names: Mapping[str, str]) -> list[str]:
+        """Return labels with the names of hosts, and ports where a name has several."""
+        ported = (host for host, port in self.addresses if port)
+        ports = Counter(names.get(host) for host in ported)
+        labels = []
+        for (host, port), text in zip(self.addresses, self.texts, strict=True):
+            name = names.get(host)
+            is_shared = name and port and ports[name] > 1
+            labels.append(f"{name}:{port}" if is_shared else name or text)
+        return labels
 
 
 def read_endpoints(headers: Headers) -> Endpoints:

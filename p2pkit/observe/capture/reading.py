@@ -94,6 +94,8 @@ class Reading:
         self.records = records
         self.wire: Wire | None = None if protocol is None else wire_of(protocol)
         self.names = {**records.names, **(names or {})}
+        # Only in our own files is a named host one node, whichever port it uses.
+        self._is_ours = names is not None or b"p2pkit" in bytes(records.data[:64])
         first_ns = int(records.at_ns[0]) if len(records) else 0
         self.began_ns = first_ns if began_ns is None else began_ns
 
@@ -111,7 +113,9 @@ class Reading:
     @cached_property
     def hosts(self) -> list[str]:
         """The display name of each endpoint."""
-        return self.endpoints.named(self.names)
+        if self._is_ours:
+            return self.endpoints.named(self.names)
+        return self.endpoints.named_by_host(self.names)
 
     @property
     def at_s(self) -> Any:

@@ -32,6 +32,7 @@ from p2pkit.core import (
     require_payload,
 )
 from p2pkit.core.delivery import next_hop, require_topic
+from p2pkit.core.events import Relayed
 from p2pkit.protocols._saved import load
 from p2pkit.protocols._seen import Seen
 from p2pkit.protocols.hyparview.messages import codec_with
@@ -133,6 +134,8 @@ class Trees:
         self.cache.put(number, message, self.ctx.now())
         if message.topic in self.topics:
             self.ctx.emit(Delivered(number, sender, message.hops, message.topic))
+        else:
+            self.ctx.emit(Relayed(number, sender, message.hops))
 
     def check_missing_limit(self) -> None:
         """Raise `RemoteProtocolError` if `max_missing` messages are missing."""

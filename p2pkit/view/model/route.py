@@ -119,6 +119,8 @@ def route_of(story: Story, nodes: int = 0) -> Route:
     chosen = sorted(chosen[:MAX_LINES], key=lambda message: message.number)
     is_numbered = len(chosen) <= MAX_NUMBERED
     arrows = [_arrow(message, is_numbered) for message in chosen]
+    if story.may_have_more_hops:
+        arrows = [arrow._replace(label="") for arrow in arrows]
     if nodes > MAX_NODES_IN_FRONT or len(arrows) > MAX_REPEATS:
         arrows = _with_result_in_front(arrows)
     fills = {

@@ -173,7 +173,7 @@ def _draw_route(
 def count_members(graph: Any, hops: Iterable[Hop]) -> int:
     """Return the number of nodes that are alive or took part in a path."""
     involved = {name for hop in hops for name in (hop.source, hop.target)}
-    return len(involved.union(_alive(graph)))
+    return len(involved.union(_alive(graph)) - {""})  # a sender may be unknown
 
 
 def _alive(graph: Any) -> list[str]:

@@ -66,7 +66,8 @@ class Sheet:
 
     def __init__(self, story: Story, width: int = WIDTH) -> None:
         self.story = by_level(story) if FIRST_COPIES_ONLY in story.notes else story
-        self.row_title = "hop" if self.story.by_hop == story.by_hop else "level"
+        are_hops = self.story.by_hop == story.by_hop and not story.may_have_more_hops
+        self.row_title = "hop" if are_hops else "level"
         self.width = width
         self.is_narrow = width < WIDTH  # it has no room for details
         self.ground: list[str] = []

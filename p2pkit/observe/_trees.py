@@ -1,0 +1,157 @@
+"""Builds the tree of a path from its events: each hop's parent, and its depth.
+
+A depth is counted as in the story of a followed call, see ``scenes/hops.py``.
+"""
+
+from collections.abc import Sequence
+from itertools import pairwise
+from typing import NamedTuple
+
+from p2pkit.core import Step
+from p2pkit.observe.epidemic import Receipt
+
+MAX_REACTION_S = 0.002
+"""On sockets, a request this long after every reply was sent by a timer."""
+
+
+class Link(NamedTuple):
+    """The place of a hop in its tree."""
+
+    parent: int  # the number of an earlier hop, from 1; 0 for none
+    depth: int
+    is_exact: bool = True  # else the depth is a lower bound
+    is_forwarded: bool = False  # the peer of the parent has sent the request
+
+
+def forwarder(step: Step, steps: Sequence[Step]) -> int | None:
+    """Return the peer that forwarded a recursive lookup; None if the origin sent it.
+
+    The origin cannot see when each peer got the request, so these steps share times.
+    """
+    return next((other.peer for other in steps if _has_forwarded(other, step)), None)
+
+
+def _has_forwarded(earlier: Step, step: Step) -> bool:
+    return (
+        earlier.asked_s == step.asked_s
+        and earlier.ended_s == step.ended_s
+        and earlier.hop == step.hop - 1
+        and earlier.returned == (step.peer,)
+    )
+
+
+def lookup_tree(steps: Sequence[Step]) -> list[Link]:
+    """Return the link of each request: it follows the reply on which it was sent."""
+    links: list[Link] = []
+    replaced = set[int]()  # the slow requests in whose place another was sent
+    ends_s = {step.ended_s for step in steps if step.outcome != "unanswered"}
+    is_virtual = any(step.asked_s in ends_s for step in steps)  # reacting takes no time
+    reaction_s = 0.0 if is_virtual else MAX_REACTION_S
+    for index, step in enumerate(steps):
+        if index and _has_forwarded(steps[index - 1], step):
+            links.append(Link(index, step.hop, is_forwarded=True))
+            continue
+        earlier = [n for n in range(index) if steps[n].asked_s < step.asked_s]
+        ended = [n for n in earlier if _has_ended(steps[n], step.asked_s)]
+        last = max(
+            ended,
+            key=lambda n: (
+                steps[n].ended_s,
+                links[n].depth,
+                step.peer in steps[n].returned,
+            ),
+            default=None,
+        )
+        if last is None or steps[last].ended_s < step.asked_s - reaction_s:
+            slow = (n for n in earlier if n not in ended and n not in replaced)
+            if (first := next(slow, None)) is not None:
+                replaced.add(first)
+                links.append(links[first])
+                continue
+        if last is None:
+            links.append(Link(0, max(step.hop, 1)))
+        elif steps[last].outcome == "failed":  # it takes the place of that request
+            links.append(links[last])
+        else:  # an exchange with one peer is one hop
+            depth = links[last].depth + (steps[last].peer != step.peer)
+            links.append(Link(last + 1, depth))
+    return links
+
+
+def _has_ended(step: Step, by_s: float) -> bool:
+    return step.outcome != "unanswered" and step.ended_s <= by_s
+
+
+def spread_tree(
+    receipts: Sequence[Receipt], chosen: tuple[float, str] | None
+) -> tuple[str, list[tuple[Receipt, Link]]]:
+    """Return the origin of a broadcast, and each node's first receipt with its link.
+
+    `receipts` are in order of time, and name their senders. If their id was used for
+    several broadcasts, it is that of the `chosen` time and node, or else the latest.
+    """
+    receipts = _of_one_origin(receipts, chosen)
+    origin = receipts[0].node if receipts[0].sender is None else ""
+    is_counted = _are_counted(receipts)
+    is_walk = all(b.sender == a.node for a, b in pairwise(receipts))
+    numbers: dict[str, int] = {}
+    least: dict[str, Link] = {}  # the shortest known way to each node
+    revisited = set[str]()
+    tree: list[tuple[Receipt, Link]] = []
+    for steps, receipt in enumerate(receipts):
+        if receipt.sender is None:
+            least.setdefault(receipt.node, Link(0, 0))
+            continue
+        before = least.get(receipt.sender)
+        depth = before.depth + 1 if before else 1 + bool(origin and receipt.sender)
+        # A walker that has come back leaves a node after more hops than at first.
+        is_exact = bool(before and before.is_exact) and receipt.sender not in revisited
+        if is_counted:
+            depth = max(receipt.hops, depth)
+            is_exact = True
+        elif is_walk and origin:
+            depth = steps
+            is_exact = True
+        link = Link(numbers.get(receipt.sender, 0), depth, is_exact)
+        if (known := least.get(receipt.node)) is None:
+            tree.append((receipt, link))
+            numbers[receipt.node] = len(tree)
+        else:
+            revisited.add(receipt.node)
+        if known is None or depth < known.depth:
+            least[receipt.node] = link
+    return origin, tree
+
+
+def _of_one_origin(
+    receipts: Sequence[Receipt], chosen: tuple[float, str] | None
+) -> Sequence[Receipt]:
+    """Give each receipt to the latest origin of which its sender has heard."""
+    if sum(receipt.sender is None for receipt in receipts) < 2:
+        return receipts
+    latest: list[Receipt] = []
+    held: dict[str, list[Receipt]] = {}
+    wanted = None
+    for receipt in receipts:
+        if receipt.sender is None:
+            latest = []
+        spread = held[receipt.node] = held.get(receipt.sender, latest)
+        spread.append(receipt)
+        if (receipt.at_s, receipt.node) == chosen:
+            wanted = spread
+    return wanted or latest
+
+
+def _are_counted(receipts: Sequence[Receipt]) -> bool:
+    """Return whether `hops` counts the links crossed, and not, say, those left."""
+    others = [receipt for receipt in receipts if receipt.sender is not None]
+    if any(receipt.hops != 0 for receipt in receipts if receipt.sender is None):
+        return False
+    counts: list[object] = [
+        receipt.hops for receipt in others
+    ]  # a user's may be a path
+    if not all(isinstance(count, int) and count > 0 for count in counts):
+        return False
+    hops_at = {receipt.node: receipt.hops for receipt in reversed(others)}
+    changes = [x.hops - hops_at[x.sender] for x in others if x.sender in hops_at]
+    return not changes or others[0].hops == 1 or max(changes) >= 0
