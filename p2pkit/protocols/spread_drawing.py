@@ -16,7 +16,7 @@ REMOVED = "removed: lost interest"
 TOLD = "told the rumor"
 RUMOR_COLORS: dict[str, Hue] = {
     REMOVED: "blue",
-    INFECTIVE: "orange",
+    INFECTIVE: "purple",
     SUSCEPTIBLE: "gray",
     TOLD: "red",
 }

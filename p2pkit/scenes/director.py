@@ -94,6 +94,7 @@ class Director:
         self._follower_lock = threading.Lock()
         self._followers: dict[FollowedOperation, Follower] = {}
         self._silent: SilentCall | None = None
+        self._silent_lines: dict[FollowedOperation, str] = {}
         self._guide_options: Mapping[str, Any] = {}  # of the guide that has run
         listing = listing_of(kind)
         self.is_guide_confirmed = listing is None or kind is listing.protocol_class
@@ -145,10 +146,15 @@ class Director:
             silent = self._silent = SilentCall(self._run, call)
         return silent.line()
 
-    @property
-    def silent_s(self) -> float:
-        """When the call of the latest `silent_line` was made."""
-        return self._silent.operation.began_s if self._silent else 0.0
+    def silent_lines(self) -> list[tuple[float, str]]:
+        """Return the time and the line of each recent call that has sent nothing."""
+        calls = self._run.watching.operations.silent.copy()
+        known = self._silent_lines
+        self._silent_lines = {
+            call: known.get(call) or SilentCall(self._run, call).line()
+            for call in calls
+        }
+        return [(call.began_s, line) for call, line in self._silent_lines.items()]
 
     def about(self) -> dict[str, Any]:
         """Return the protocol's title, summary, hints, colors and action forms."""

@@ -137,6 +137,10 @@ class Follower:
             story.took_s = state.ended_s - state.began_s
             if state.is_action:
                 outcome = state.result or f"{story.title.capitalize()} is done"
+                informed = members.broadcasts.informed.values()
+                if "; it reached all" in outcome and len(informed) > 1:
+                    # Its script only polls for that, and so ends a little later.
+                    story.spread_s = max(x.at_s for x in informed) - state.began_s
             elif not (story.error or story.is_attack):
                 id_bits = getattr(self._run.task.config, "id_bits", 160)
                 story.result = result_text(state.result, name_of, id_bits)

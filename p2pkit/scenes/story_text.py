@@ -195,7 +195,7 @@ def _ending(story: Story, *, is_action: bool) -> str:
         return f"it failed{after} ({main_clause(story.error)})"
     if story.result:
         return f"it returned {story.result}{_finders(story)}{after}"
-    if is_action and story.took_s:
+    if is_action and story.took_s and story.spread_s is None:
         return f"it took {duration_text(story.took_s)}"
     is_running = not story.is_complete and story.took_s is None
     return "it has not returned yet" if is_running else ""

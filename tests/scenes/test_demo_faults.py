@@ -55,7 +55,7 @@ def test_a_sentence_names_a_cut_link_and_says_how_long_an_action_took():
     with using("direct") as user:
         user.pause_workload()
         do = CommandRunner(user.cluster)
-        assert follow(do, "publish")["sentence"].endswith("; it took 250 ms.")
+        assert follow(do, "publish")["sentence"].endswith("; it took 150 ms to spread.")
         do("link", a="n03", b="n05", cut=True)
         assert "(cut link)" in follow(do, "publish")["sentence"]
 

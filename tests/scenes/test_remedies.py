@@ -104,5 +104,5 @@ def test_a_built_in_timer_gets_no_advice():
         cluster[3].search("song")
         note = final_report(cluster).story.uncounted
 
-    assert note.startswith("Not counted: messages of a built-in timer")
+    assert note.startswith("Not counted: messages of the protocol's periodic rounds")
     assert note.endswith("seen meanwhile).")

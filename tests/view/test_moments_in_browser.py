@@ -70,10 +70,31 @@ def test_each_moment_of_a_recording_shows_its_own_call(where, visitor, tmp_path)
     assert visitor.errors == []
 
 
-def test_a_saved_picture_is_of_the_moment_shown():
+def test_a_recording_has_spaced_calls_and_those_that_sent_nothing(visitor, tmp_path):
+    with Cluster(Kademlia, 12, carrier="virtual", k=2, seed=7) as cluster:
+        key = cluster.wait_ready()[3].put(b"tea")
+        view = watch(cluster, where="still", show=False)
+        moments_s = []
+        for node in cluster:
+            node.get(key)
+            moments_s.append(cluster.now() + 2)
+            cluster.advance(3)
+        visitor.open(view.save(tmp_path / "run.html").as_uri())
+
+    silent = 0
+    for index, at_s in enumerate(moments_s):
+        shown_at(visitor, at_s)
+        text = visitor.tab.inner_text(".p2p-story").rpartition("Latest call: ")[2]
+        assert f"n{index:02}'s get" in text
+        silent += "sent no message" in text
+    assert silent == 2
+
+
+@pytest.mark.parametrize("where", ["browser", "still"])
+def test_a_saved_picture_is_of_the_moment_shown(where):
     with (
         Cluster(Kademlia, 12, carrier="virtual", k=2, seed=7) as cluster,
-        watch(cluster.wait_ready(), where="browser", show=False) as view,
+        watch(cluster.wait_ready(), where=where, show=False) as view,
     ):
         captions = []
         for view.at_s in put_and_get_across_a_partition(cluster):

@@ -39,6 +39,9 @@ CALLS_PER_LOOP = 4
 PAUSE_S = 0.2
 """Wall-clock seconds without a call that end a loop."""
 
+MAX_VIRTUAL_PAUSES = 50
+"""How often in one loop as long a pause in virtual time has the next call followed."""
+
 MAX_CANDIDATES = 16
 """Maximum calls that are followed although they have sent nothing yet."""
 
@@ -112,8 +115,11 @@ class FollowedOperation:
 class LoopDetector:
     """Counts the calls of each method since the caller last paused."""
 
-    def __init__(self) -> None:
+    def __init__(self, now: Callable[[], float]) -> None:
+        self._now = now
         self._calls = Counter[str]()
+        self._pauses = 0  # in the run's time alone
+        self._run_busy_s = inf
         self._busy_s = -inf
         self._shell = ipython_shell()
         self._cell = 0
@@ -124,6 +130,10 @@ class LoopDetector:
         if cell != self._cell or time.monotonic() > self._busy_s + PAUSE_S:
             self._cell = cell
             self.reset()
+        elif self._now() > self._run_busy_s + PAUSE_S:
+            self._pauses += 1
+            if self._pauses <= MAX_VIRTUAL_PAUSES:
+                self.note_fault()
         self.note_busy()
         self._calls[verb] += 1
         return self._calls[verb]
@@ -131,6 +141,7 @@ class LoopDetector:
     def note_busy(self, _: object = None) -> None:
         """Note that the time until now was no pause."""
         self._busy_s = time.monotonic()
+        self._run_busy_s = self._now()
 
     def note_fault(self) -> None:
         """Have one more call of each method followed, to show the fault's effect."""
@@ -140,6 +151,7 @@ class LoopDetector:
     def reset(self) -> None:
         """Take the next call for the first of its loop."""
         self._calls.clear()
+        self._pauses = 0
 
 
 class FollowedOperations:
@@ -152,8 +164,9 @@ class FollowedOperations:
     def __init__(self, hosts: Hosts) -> None:
         self.viewers: set[object] = set()
         self.unmeasured = 0
-        self.loops = LoopDetector()
+        self.loops = LoopDetector(hosts.carrier.now)
         self.replaced = deque[FollowedOperation](maxlen=MAX_REPLACED)
+        self.silent = deque[FollowedOperation](maxlen=MAX_REPLACED)
         self._hosts = hosts
         self._shown: FollowedOperation | None = None
         self._newest: FollowedOperation | None = None  # unless later ones were skipped
@@ -295,6 +308,7 @@ class FollowedOperations:
                     operation.is_silent = not is_active
                     if operation.is_silent:
                         self._silent_methods.add(operation.title)
+                        self.silent.append(replace(operation, entries=[]))
                 self._limit_log()
 
         stored = self._request("causes", False)

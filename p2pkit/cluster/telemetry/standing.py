@@ -21,7 +21,7 @@ _SEAT = "p2pkit.cluster.room.seat"
 
 _GUEST = "a guest's timer or method"
 _UNNAMED = "a timer"  # a lambda; every task has a name
-_TIMER = "a built-in timer", "the timer {}"
+_TIMER = "the protocol's periodic rounds", "the timer {}"
 _TASK = "a background method", "the background method {}"
 _CALL = "another call", "another call ({})"
 """What a sentence calls each kind of work: p2pkit's own, and the user's."""

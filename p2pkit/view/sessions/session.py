@@ -175,6 +175,7 @@ class Session:
         self.frame_store.make_room(has_figure=False)
         self.frame_store.key = None
         self._state: dict[str, Any] = self.controller.state()
+        self._state |= {"silent": "", "silent_lines": []}
         self._flights_key: Any = None  # when the flights in `_state` were listed
         # The action being followed, when it was last polled, and what was shown
         self._followed: tuple[Any, float, Any] = None, 0.0, None
@@ -529,14 +530,17 @@ class Session:
         """Return the picture of the call at a time of the run, or at present."""
         with self._lock:
             is_played = self._latest.alive is None and self._latest.path is not None
-            if at_s is None or is_played or at_s >= self.frame_store.film.span()[1]:
+            if at_s is None or is_played or at_s >= self._now_s():
                 return self._latest
             drawn = self._calls.at(at_s)
-        if drawn.is_over_at(at_s) or drawn.path is None:
-            return drawn if drawn.is_over_at(at_s) else cleared(at_s)
+        if drawn.is_over_at(at_s):
+            return drawn
+        if drawn.path is None:
+            return cleared(drawn.began_s)
         hops = [hop for hop in self._hops(drawn.path) if hop.at_s + hop.took_s <= at_s]
         pictures = drawn.message["pictures"]
-        message = {"pictures": [x for x in pictures if x.number <= len(hops)]}
+        so_far = [frame for frame in pictures if frame.number <= len(hops)]
+        message = {"began_s": drawn.began_s, "pictures": so_far}
         return DrawnCall(message, hops or None, drawn.key)
 
     def relayout(self, layout: str | None = None) -> None:
@@ -562,12 +566,7 @@ class Session:
             self.follow_rewind()
             desk = self.controller
             self._show_outcomes()
-            state = desk.state() | self._in_flight_state()
-            with self._lock:
-                changes = {k: x for k, x in state.items() if self._state.get(k) != x}
-                self._state |= changes
-                if changes:
-                    self.broadcast({"type": "about", "changes": changes})
+            self._tell(desk.state() | self._in_flight_state())
 
     def _in_flight_state(self) -> dict[str, Any]:
         desk = self.controller
@@ -600,17 +599,24 @@ class Session:
             self._draw_earlier(most=1)
 
     def silent_line(self, at_s: float | None = None) -> str:
-        """Return the line on the latest call, if that had sent nothing by a time."""
-        is_later = at_s is not None and at_s < self._state.get("silent_s", 0.0)
-        return "" if is_later else str(self._state.get("silent", ""))
+        """Return the line on the latest call by a time, if that has sent nothing."""
+        if at_s is None or at_s >= self._now_s():
+            return str(self._state["silent"])
+        began_s = self.call_at(at_s).began_s
+        lines = self._state["silent_lines"]
+        return next((x for time_s, x in lines[::-1] if began_s < time_s <= at_s), "")
 
     def _tell_silent_call(self) -> None:
-        director = self.controller.director
-        line = director.silent_line() if director else ""
+        if (director := self.controller.director) is not None:
+            lines = director.silent_lines()
+            self._tell({"silent": director.silent_line(), "silent_lines": lines})
+
+    def _tell(self, state: dict[str, Any]) -> None:
+        """Send the views those of some values that have changed."""
         with self._lock:
-            if line != self.silent_line():
-                changes = {"silent": line, "silent_s": director and director.silent_s}
-                self._state |= changes
+            changes = {k: x for k, x in state.items() if self._state.get(k) != x}
+            self._state |= changes
+            if changes:
                 self.broadcast({"type": "about", "changes": changes})
 
     def _follow(self, follower: Follower) -> None:

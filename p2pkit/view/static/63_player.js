@@ -159,6 +159,7 @@ class Player {
     this.packetButton.hidden = !this.hasPackets;
     for (const element of [...this.stepButtons, this.opener, this.replayButton]) element.hidden = !hops.length && is_complete;
     if (isNews && isNew && operation && !is_action && view.about.live) view.say(""); // it was about something earlier
+    if (is_action && message.outcome && view.said === message.outcome) view.say(""); // the headline has it now
     if (isNew) closePacket(this.view);
     const [amount, ...bytes] = cost ? costText(cost, is_complete).split(/(?=;)/) : [""];
     this.costLine.replaceChildren(amount, make("span", {}, ...bytes));

@@ -166,7 +166,9 @@ class View {
     Object.assign(this.colors, changes.message_colors);
     if (!this.stage) return;
     const outcome = changes.history?.at(-1);
-    if (outcome?.keep === null && this.isPresent) this.say(outcome.text, !outcome.ok);
+    // The headline has the outcome of an action, unless a later one has replaced it, but not all of an error.
+    const isInHeadline = outcome?.ok && this.player.sentence?.startsWith(outcome.text.replace(/\.$/, ""));
+    if (outcome?.keep === null && this.isPresent) this.say(isInHeadline ? "" : outcome.text, !outcome.ok);
     if (changes.error) this.say(changes.error, true);
     if (changes.speed) this.timeline.speed = changes.speed;
     if ("flights" in changes || "now_s" in changes) this.pulses.setFlights(this.about);
@@ -282,9 +284,15 @@ class View {
 
   get isLive() { return this.settings.at_s === null && !this.settings.paused; }
   get isPresent() { return this.settings.at_s === null || this.settings.at_s >= this.timeline.last_s; }
-  get silentLine() { return this.isPresent || this.moment >= this.about.silent_s ? this.about.silent : ""; }
   get scene() { return this.stepped ?? this.frozen ?? this.film.latest; }
   get moment() { return this.settings.at_s ?? this.frozen?.at_s ?? this.timeline.last_s; }
+
+  // On a call that sent nothing, if that is the latest one at the moment shown.
+  get silentLine() {
+    if (this.isPresent) return this.about.silent;
+    const { moment } = this, { began_s = -Infinity } = this.drawnCalls.at(moment);
+    return this.about.silent_lines?.findLast(([at_s]) => began_s < at_s && at_s <= moment)?.[1];
+  }
 
   isKindShown(kind) { return this.settings.kinds === null || this.settings.kinds.includes(kind); }
   isShown(node) { return node !== undefined && (node.state !== "dead" || this.settings.show_dead); }
@@ -333,6 +341,7 @@ class View {
       this.changed.all = true;
     }
     player.seek(isLatest ? null : stepAt(message, at_s));
+    if (at_s !== null && !player.cost && (this.silentLine || this.said?.startsWith("Latest call"))) this.say(this.silentLine ?? "");
   }
 
   // While the recording plays: applies the frames up to a moment.
