@@ -11,6 +11,7 @@ and `pump` reads what it has missed from its cluster's backlog.
 import threading
 from collections.abc import Callable, Mapping
 from itertools import chain, count
+from math import inf
 from typing import Any, NamedTuple, Protocol
 from weakref import WeakKeyDictionary, WeakSet
 
@@ -602,7 +603,8 @@ class Session:
         """Return the line on the latest call by a time, if that has sent nothing."""
         if at_s is None or at_s >= self._now_s():
             return str(self._state["silent"])
-        began_s = self.call_at(at_s).began_s
+        drawn = self.call_at(at_s)
+        began_s = drawn.began_s if drawn.path else -inf
         lines = self._state["silent_lines"]
         return next((x for time_s, x in lines[::-1] if began_s < time_s <= at_s), "")
 

@@ -290,8 +290,8 @@ class View {
   // On a call that sent nothing, if that is the latest one at the moment shown.
   get silentLine() {
     if (this.isPresent) return this.about.silent;
-    const { moment } = this, { began_s = -Infinity } = this.drawnCalls.at(moment);
-    return this.about.silent_lines?.findLast(([at_s]) => began_s < at_s && at_s <= moment)?.[1];
+    const { moment } = this, { began_s, operation } = this.drawnCalls.at(moment);
+    return this.about.silent_lines?.findLast(([at_s]) => (!operation || began_s < at_s) && at_s <= moment)?.[1];
   }
 
   isKindShown(kind) { return this.settings.kinds === null || this.settings.kinds.includes(kind); }
