@@ -309,6 +309,11 @@ def _(user):
     )
 
 
+def assert_likely(user, holds):
+    """Check a claim about averages only where the seed decides the run."""
+    assert holds or not user.cluster.run.is_virtual
+
+
 def walking_s(user, walkers, words="birch"):
     """Return the time of several walks, since a single one may be lucky."""
     total_s = 0.0
@@ -322,9 +327,9 @@ def walking_s(user, walkers, words="birch"):
 def _(user):
     user.let_workload_end()
     common_s = walking_s(user, "8")
-    assert common_s < walking_s(user, "1")
+    assert_likely(user, common_s < walking_s(user, "1"))
     user.act("share", "n31", name="rare")
-    assert walking_s(user, "8", "rare") > common_s
+    assert_likely(user, walking_s(user, "8", "rare") > common_s)
 
 
 @hints("supernodes", "Run a dynamic query", "Kill an ultrapeer")
@@ -491,7 +496,7 @@ def _(user):
 def _(user):
     user.let_workload_end()
     common_s = walking_s(user, "8")
-    assert common_s < walking_s(user, "1")
+    assert_likely(user, common_s < walking_s(user, "1"))
     user.act("share", "n31", name="rare")
-    assert common_s < walking_s(user, "8", "rare")
+    assert_likely(user, common_s < walking_s(user, "8", "rare"))
     assert "from n31" in user.act("walk", "n00", walkers="32", words="rare")

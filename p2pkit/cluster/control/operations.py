@@ -119,7 +119,7 @@ class LoopDetector:
         self._now = now
         self._calls = Counter[str]()
         self._pauses = 0  # in the run's time alone
-        self._run_busy_s = inf
+        self._returned_s = inf
         self._busy_s = -inf
         self._shell = ipython_shell()
         self._cell = 0
@@ -130,18 +130,23 @@ class LoopDetector:
         if cell != self._cell or time.monotonic() > self._busy_s + PAUSE_S:
             self._cell = cell
             self.reset()
-        elif self._now() > self._run_busy_s + PAUSE_S:
+        elif self._now() > self._returned_s + PAUSE_S:
             self._pauses += 1
             if self._pauses <= MAX_VIRTUAL_PAUSES:
                 self.note_fault()
         self.note_busy()
+        self._returned_s = inf
         self._calls[verb] += 1
         return self._calls[verb]
 
-    def note_busy(self, _: object = None) -> None:
+    def note_busy(self) -> None:
         """Note that the time until now was no pause."""
         self._busy_s = time.monotonic()
-        self._run_busy_s = self._now()
+
+    def note_return(self, _: object = None) -> None:
+        """Note that a call has returned."""
+        self.note_busy()
+        self._returned_s = self._now()
 
     def note_fault(self) -> None:
         """Have one more call of each method followed, to show the fault's effect."""
@@ -328,7 +333,7 @@ class FollowedOperations:
         is_late = number > CALLS_PER_LOOP
         if (is_late and not self.is_measuring) or self._is_in_callback():
             reply = start(SKIPPED)
-            reply.add_done_callback(self.loops.note_busy)
+            reply.add_done_callback(self.loops.note_return)
             self._newest = None
             self._skipped += 1
             self.unmeasured += 1
@@ -438,7 +443,7 @@ class FollowedOperations:
             self.end(operation, None, str(error) or type(error).__name__)
         else:
             self.end(operation, reply.result())
-        self.loops.note_busy()
+        self.loops.note_return()
 
     def _request(self, command: str, *args: Any) -> list[Future[Any]]:
         """Send a command that returns entries; return futures of their storing."""

@@ -10,16 +10,14 @@ and `pump` reads what it has missed from its cluster's backlog.
 
 import threading
 from collections.abc import Callable, Mapping
-from itertools import chain, count
 from math import inf
 from typing import Any, NamedTuple, Protocol
-from weakref import WeakKeyDictionary, WeakSet
+from weakref import WeakSet
 
 from p2pkit.cluster.telemetry.pacing import Throttle
-from p2pkit.core import ClusterError, LocalProtocolError, P2PError, short
-from p2pkit.core.description import Description
+from p2pkit.core import ClusterError, LocalProtocolError, P2PError
 from p2pkit.core.errors import close_on_error
-from p2pkit.observe.frames import Frame, Scene
+from p2pkit.observe.frames import Frame
 from p2pkit.observe.paths import Hop, hops_of
 from p2pkit.scenes import steps
 from p2pkit.scenes.following import Follower, Report
@@ -28,17 +26,15 @@ from p2pkit.scenes.story import Story
 from p2pkit.scenes.story_text import error_text, without_reach
 from p2pkit.view.model.layout import Position, default_layout, overlay_of
 from p2pkit.view.model.picture import key_of
-from p2pkit.view.model.route import route_of
 from p2pkit.view.render.operation.figure import (
     count_members,
-    draw_figure,
 )
-from p2pkit.view.render.stills import Call
 from p2pkit.view.sessions import commands, messages, panels
 from p2pkit.view.sessions.backlog import Bookmark
 from p2pkit.view.sessions.calls import DrawnCall, DrawnCalls, cleared
 from p2pkit.view.sessions.controller import Controller, HistoryLine
 from p2pkit.view.sessions.frame_store import FrameStore
+from p2pkit.view.sessions.painter import CallPainter
 from p2pkit.view.sessions.workers import SessionThreads
 
 MARKS_HZ = 600.0
@@ -58,9 +54,6 @@ MIN_SHOWN_S = 0.3
 
 FOLLOW_S = 0.3
 """Seconds of the run between two updates of the action that a view follows."""
-
-MAX_LOOKS_SO_FAR = 1_000
-"""Maximum looks drawn for each of those updates; the last update has all steps."""
 
 ENDED_TEXT = "The cluster is closed; this is its recording."
 
@@ -109,10 +102,7 @@ class Session:
         self._layout = layout
         self._speed = speed
         self._ports: list[ViewConnection] = []
-        self._pictures = count(1)  # numbers them
         self._scene = 0
-        # A number tells a view a new operation from an update.
-        self._operations = WeakKeyDictionary[Follower, int]()
         self._settled = WeakSet[Follower]()  # drawn to their end, or not of this view
         self._new_calls = Throttle(MIN_SHOWN_S)
         self._dismissed: Follower | None = None
@@ -162,7 +152,7 @@ class Session:
             self.opened_s = first[0].at_s
             self._feed: Any = feed
             self._description = described
-            self._id_bits = bits or 160
+            self._painter = CallPainter(desk, reel, bits or 160)
             self._rewinds = len(cluster.journal.rewinds) if desk.run else 0
             self._scene += 1
             self._calls = DrawnCalls()
@@ -171,7 +161,7 @@ class Session:
     def _reset_view_state(self, at_s: float) -> None:
         """Forget the calls from a time on, and show none."""
         self._calls.drop_unfinished(at_s)
-        self._latest = self._numbered(cleared(at_s))
+        self._latest = self._painter.numbered(cleared(at_s))
         self._calls.put(self._latest)
         self.frame_store.make_room(has_figure=False)
         self.frame_store.key = None
@@ -469,7 +459,7 @@ class Session:
         self._dismiss()
         message = messages.play_message(hops, speed, hops[0].label, step=step)
         changes = steps.changes_of(what, hops, getattr(self.cluster, "trace", ()))
-        message["pictures"] = self._draw_steps(hops, changes, steps.MAX_LOOKS)
+        message["pictures"] = self._painter.draw_steps(hops, changes, steps.MAX_LOOKS)
         message["began_s"] = min(hop.at_s for hop in hops)
         message["ended_s"] = max(hop.at_s + hop.took_s for hop in hops)
         with self._lock:
@@ -483,49 +473,19 @@ class Session:
         trace = getattr(self.cluster, "trace", ())
         return hops_of(what, trace, self.frame_store.node_names())
 
-    def _draw_steps(
-        self, hops: list[Hop], changes: list[steps.Change], max_looks: int
-    ) -> list[Frame]:
-        """Return the protocol's own drawing of a path, step by step."""
-        if (run := self.controller.run) is None:
-            return []
-        return steps.draw_steps(run.frame_builder, hops, changes, max_looks)
-
     def _show(self, drawn: DrawnCall, story: Story | None = None) -> None:
         """Make a picture the present one, in all current and future views."""
         with self._lock:
             self.frame_store.key = drawn.key
             moved = self.frame_store.make_room(bool(story and story.forward))
             if story is not None:
-                drawn = self._with_story(drawn, story, self.frame_store.film.scene())
-            self._latest = self._numbered(drawn)
+                drawn = self._painter.with_story(
+                    drawn, story, self.frame_store.film.scene()
+                )
+            self._latest = self._painter.numbered(drawn)
             self._calls.put(self._latest)
             self.broadcast(self.frame_store.places_message(moved))
             self.broadcast(self._latest.message)
-
-    def _numbered(self, drawn: DrawnCall) -> DrawnCall:
-        """Return a picture with the number by which a view knows it, and its key."""
-        more: dict[str, Any] = {"number": next(self._pictures), "key": ""}
-        if drawn.key is not None:
-            more["key"] = f"key {short(drawn.key, self._id_bits)}"
-            more["key_at"] = drawn.key / 2**self._id_bits
-        return drawn._replace(message=drawn.message | more)
-
-    def _with_story(self, drawn: DrawnCall, story: Story, scene: Scene) -> DrawnCall:
-        """Return a picture with the sentence, the figure and the route of its story."""
-        message = drawn.message | {"sentence": story.sentence}
-        if not (story.forward or story.cost.parts):  # a window of messages
-            return drawn._replace(message=message)
-        director = self.controller.director
-        description = director.description if director else Description()
-        graph = overlay_of(scene, is_bare=True)
-        graph.graph["id_bits"] = self._id_bits
-        hints = chain([description.layout], (kind for *_, kind in scene.edges))
-        figure = draw_figure(story, graph, hints, self.frame_store.layout, scene)
-        route = route_of(story, len(scene.nodes))._asdict() if story.forward else None
-        message |= {"figure": figure.parts(), "route": route}
-        call = Call(story, description, figure=figure)
-        return drawn._replace(message=message, call=call)
 
     def call_at(self, at_s: float | None) -> DrawnCall:
         """Return the picture of the call at a time of the run, or at present."""
@@ -656,23 +616,9 @@ class Session:
         self._followed = follower, now_s, state
         if state == shown or follower is self._dismissed:
             return
-        self._show(self._draw_operation(follower, report), story)
-
-    def _draw_operation(self, follower: Follower, report: Report) -> DrawnCall:
-        hops = report.hops
-        message = messages.play_message(hops, None, follower.title, step=False)
-        most = steps.MAX_LOOKS if report.is_complete else MAX_LOOKS_SO_FAR
-        message["pictures"] = self._draw_steps(hops, report.changes, most)
-        if not hops:
-            builder = self.controller.run.frame_builder
-            message["pictures"] = steps.draw_without_operation(builder)
-        message |= messages.operation_message(follower, report)
-        number = self._operations.setdefault(follower, next(self._pictures))
-        message["operation"] = number
         if report.is_complete:
             self._settled.add(follower)
-        key = key_of(report.lookup)
-        return DrawnCall(message, hops or None, key, alive=follower.operation.alive)
+        self._show(self._painter.draw_operation(follower, report), story)
 
     def _earlier(self) -> list[Follower]:
         director = self.controller.director
@@ -688,10 +634,12 @@ class Session:
             for follower in [] if self.has_ended else self._undrawn()[:most]:
                 self._settled.add(follower)
                 report = follower.report()
-                drawn = self._draw_operation(follower, report)
+                drawn = self._painter.draw_operation(follower, report)
                 with self._lock:
                     scene = self.frame_store.film.scene(drawn.message["ended_s"])
-                    drawn = self._numbered(self._with_story(drawn, report.story, scene))
+                    drawn = self._painter.numbered(
+                        self._painter.with_story(drawn, report.story, scene)
+                    )
                     self._calls.put(drawn)
                     self.broadcast({"type": "earlier", "call": drawn.message})
 
