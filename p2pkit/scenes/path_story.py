@@ -91,10 +91,7 @@ def _tell_operation(story: Story, finished: Finished, hops: Sequence[Hop]) -> No
     # Only an answer shows that a request has arrived.
     answered = (sent for sent, hop in zip(story.messages, hops, strict=True) if hop.ok)
     mark_firsts(answered, story.origin)
-    reached = {hop.target for hop in hops if hop.ok}
-    is_open = any(hop.target not in reached for hop in hops)
-    story.is_lower_bound = is_open or story.may_have_more_hops
-    story.may_have_more_hops |= any(hop.depth > story.hops for hop in hops)
+    story.is_lower_bound = story.may_have_more_hops
     if story.title != "lookup":  # the steps lack what followed, such as a put's stores
         story.title = f"lookup for {story.title}"
     story.sentence = sentence_of(story)

@@ -9,18 +9,20 @@ from __future__ import annotations
 
 import statistics
 from collections import Counter
-from collections.abc import Iterable
-from typing import TYPE_CHECKING, Any
+from collections.abc import Iterable, Mapping
+from math import isnan
+from typing import TYPE_CHECKING, Any, TypeGuard
 
 from p2pkit.core import Counters, LocalProtocolError, Record, validate
 from p2pkit.core.libraries import load as load_module
 from p2pkit.core.trace import Trace
-from p2pkit.observe.paths import operations, result_hops
+from p2pkit.observe.paths import RESULTLESS, operations, result_hops
 from p2pkit.view import series
 from p2pkit.view.model.picture import MESSAGE_COLORS, message_colors
 from p2pkit.view.text import escape_mathtext
 
 if TYPE_CHECKING:
+    import pandas as pd
     from matplotlib.axes import Axes
 
     from p2pkit.scenes.cost import Cost
@@ -36,20 +38,24 @@ MAX_CURVES = len(MESSAGE_COLORS)
 """Maximum number of curves; the least frequent message types are summed into one."""
 
 
-def hops(trace: Cost | Trace, verb: str | None = None, ax: Axes | None = None) -> Axes:
+def hops(
+    trace: Cost | pd.DataFrame | Trace, verb: str | None = None, ax: Axes | None = None
+) -> Axes:
     """Draw the hops to the node that gave each call's result, as a histogram.
 
-    `trace` is a result of `measure_cost`, or a cluster's trace. With a `verb`, such as
-    ``get``, only the calls of that method count. The title says how many are left out,
-    because they have no result or its source is unknown.
+    `trace` is a result of `measure_cost`, rows of its table, or a cluster's trace. With
+    a `verb`, such as ``get``, only the calls of that method count. The title says how
+    many are left out, because they have no result or its source is unknown.
 
     Raises
     ------
     LocalProtocolError
         If a trace does not know the hops, as when nodes pass a query on.
     """
-    if isinstance(trace, Iterable):
+    end = "the node that gave the result"
+    if _is_trace(trace):
         values = result_hops(trace, verb)
+        end = "the last node that the lookup reached" if verb in RESULTLESS else end
     else:
         values = _column(trace, verb, "result_hops")
     counts = Counter(int(value) for value in values if value is not None)
@@ -58,26 +64,39 @@ def hops(trace: Cost | Trace, verb: str | None = None, ax: Axes | None = None) -
     ticker = load_module("matplotlib.ticker", "view")
     for axis in (ax.xaxis, ax.yaxis):
         axis.set_major_locator(ticker.MaxNLocator(integer=True, min_n_ticks=1))
-    ax.set(xlabel="hops to the node that gave the result", ylabel=_calls_label(verb))
+    ax.set(xlabel=f"hops to {end}", ylabel=_calls_label(verb))
     left_out = len(values) - counts.total()
     remark = (
         f"; {left_out:,} left out: no result, or no known source" if left_out else ""
     )
     ax.set_title(f"Hops (n = {counts.total():,}{remark})")
+    if left_out and not counts:
+        advice = 'For how far these calls went,\nplot cost.calls()["hops"].'
+        ax.text(0.5, 0.5, advice, ha="center", va="center", transform=ax.transAxes)
     return ax
 
 
-def _column(cost: Cost, verb: str | None, name: str) -> list[Any]:
-    """Return a column of `Cost.calls` for the calls of a method; None if missing."""
-    is_cost = hasattr(cost, "_rows")
-    validate(
-        is_cost, "give a result of measure_cost, or cluster.trace", cost, TypeError
+def _is_trace(source: object) -> TypeGuard[Iterable[Record]]:
+    is_table = hasattr(source, "columns")
+    return isinstance(source, Iterable) and not (
+        is_table or isinstance(source, Mapping)
     )
-    cost._require_measured()
-    methods = sorted({row["method"] for row in cost._rows})
+
+
+def _column(source: Any, verb: str | None, name: str) -> list[Any]:
+    """Return a column of `Cost.calls` for the calls of a method; None if missing."""
+    table = source.calls() if hasattr(type(source), "calls") else source
+    if not {"method", name} <= set(getattr(table, "columns", ())):
+        reason = (
+            f"cannot plot a {type(source).__name__}: give one result of measure_cost, "
+            "rows of its calls(), or cluster.trace"
+        )
+        raise LocalProtocolError(reason)
+    methods = sorted(set(table.method))
     wanted = f"verb must be a method that the block has called ({', '.join(methods)})"
     validate(verb in (None, *methods), wanted, verb, LocalProtocolError)
-    return [row[name] for row in cost._rows if verb in (None, row["method"])]
+    values = table[name] if verb is None else table[name][table.method == verb]
+    return [None if isnan(value) else value for value in values]
 
 
 def _calls_label(verb: str | None) -> str:
@@ -85,13 +104,13 @@ def _calls_label(verb: str | None) -> str:
 
 
 def latency(
-    trace: Cost | Trace, verb: str | None = None, ax: Axes | None = None
+    trace: Cost | pd.DataFrame | Trace, verb: str | None = None, ax: Axes | None = None
 ) -> Axes:
     """Draw how long the calls took to return, in milliseconds, as a histogram.
 
     A line marks the median. `trace` and `verb` are as for `hops`.
     """
-    if isinstance(trace, Iterable):
+    if _is_trace(trace):
         took = sorted(float(row["took_ms"]) for row in operations(trace, verb))
     else:
         times_s = _column(trace, verb, "took_s")

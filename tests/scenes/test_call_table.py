@@ -11,6 +11,7 @@ from matplotlib.figure import Figure
 from p2pkit import Cluster, measure_cost, protocols, textbook
 from p2pkit.core import (
     ClusterError,
+    Finished,
     LocalProtocolError,
     Message,
     MsgpackCodec,
@@ -254,6 +255,34 @@ def test_the_trace_and_the_table_of_a_dht_have_the_same_hops(kind, settings, ver
 
     assert len(drawn_hops(cost)) == len(readers)
     assert drawn_hops(cost) == drawn_hops(records, verb)
+
+
+@pytest.mark.parametrize("kind", [protocols.Chord, textbook.Chord])
+def test_chords_events_have_the_hops_of_its_table(kind):
+    with watched(kind, 24) as cluster:
+        key = cluster[0].put(b"song")
+        with measure_cost(cluster) as cost:
+            for node in cluster:
+                node.lookup(key)
+        events = [record.event for record in cluster.trace.of(Finished)][-24:]
+
+    hops = [max((step.hop for step in event.steps), default=0) for event in events]
+    assert hops == list(cost.calls().hops)
+
+
+@pytest.mark.parametrize("kind", [protocols.Kademlia, textbook.Kademlia])
+def test_a_put_or_a_join_has_hops_but_no_result(kind):
+    with watched(kind, 24) as cluster:
+        with measure_cost(cluster) as cost:
+            cluster[2].get(cluster[1].put(b"song"))
+        table = cost.calls()
+
+        assert drawn_hops(cluster.trace) == drawn_hops(table) == [table.result_hops[1]]
+        assert drawn_hops(cluster.trace, "put") == [table.hops[0]]
+        with pytest.raises(LocalProtocolError, match="measure_cost"):
+            drawn_hops(cluster.trace, "publish")
+        with pytest.raises(LocalProtocolError, match="one result of measure_cost"):
+            drawn_hops({"DHT": cost})
 
 
 def test_the_table_the_sentence_and_the_plots_of_a_flood_agree():

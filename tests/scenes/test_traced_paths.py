@@ -75,7 +75,7 @@ def test_a_multicast_starts_at_a_publisher_that_does_not_subscribe():
     assert f"n00's message reached 15 of 15 others in {followed.hops} hops" in sentence
 
 
-def test_a_lookup_has_reached_only_the_peers_that_answered():
+def test_a_lookup_has_only_asked_the_peers_that_did_not_answer():
     with watched(protocols.Kademlia, 10, k=2) as cluster:
         key = cluster[0].put(b"hello")
         holders = [node for node in cluster if key in node.inspect()["items"]]
@@ -85,8 +85,8 @@ def test_a_lookup_has_reached_only_the_peers_that_answered():
         record = [x for x in cluster.trace.of(Finished) if x.event.verb == "get"][-1]
         sentence = repr(still(cluster, path=record))
 
-    answered = sum(step.outcome == "answered" for step in record.event.steps)
-    assert f"lookup for get reached at least {answered} of" in sentence
+    assert f"lookup for get asked {len(record.event.steps)} of 9 others" in sentence
+    assert "reached" not in sentence
 
 
 class News(Message, frozen=True):
