@@ -12,7 +12,6 @@ from hypothesis import settings
 
 pytest_plugins = [
     "tests.support.browser",
-    "tests.support.by_value",
     "tests.support.command_line",
     "tests.support.drivers",
     "tests.support.fork_servers",

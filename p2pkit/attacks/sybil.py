@@ -69,7 +69,7 @@ class Budgeted:
         """Return seconds on a clock that never steps."""
         return self._ctx.monotonic()
 
-    def send(self, to: Address, message: Any) -> None:
+    def send(self, to: Address | Contact, message: Any) -> None:
         """Send one message, or drop it if the rate limit is exceeded."""
         now = self._ctx.now()
         earned = self.messages_hz * (now - self._refilled_s)

@@ -19,10 +19,11 @@ from p2pkit.cluster.backends.virtual import VirtualCarrier
 from p2pkit.cluster.control.run import ClusterRun
 from p2pkit.cluster.machines.dask import DaskLauncher
 from p2pkit.cluster.machines.fleet import Fleet
-from p2pkit.cluster.options import Options, RunFolder, private_folder
+from p2pkit.cluster.options import Options
 from p2pkit.cluster.processes.addresses import PORT, Addresses
 from p2pkit.cluster.processes.descriptors import require_descriptors
 from p2pkit.cluster.processes.launcher import Launcher, local_launcher
+from p2pkit.cluster.run_folders import RunFolder, private_folder
 from p2pkit.core import ClusterError, P2PError, brief
 from p2pkit.core.errors import close_on_error
 
@@ -92,7 +93,7 @@ def _make_run(
     return run, folder
 
 
-def has_seeded_addresses(task: HostConfig) -> bool:
+def has_ids_from_addresses(task: HostConfig) -> bool:
     """Return whether a DHT's ids depend on addresses only, not on random numbers."""
     kind = task.protocol_class
     if hook_of(kind) is None:  # its tables are not a function of the ids
@@ -103,9 +104,7 @@ def has_seeded_addresses(task: HostConfig) -> bool:
 
 
 def _address_seed(task: HostConfig) -> int:
-    """Return the seed of the addresses; 0 if they are the same for every seed."""
-    if not has_seeded_addresses(task):
-        return 0
+    """Return the number that chooses the addresses, which any class may hash."""
     seed: object = task.seed
     return int(seed) if isinstance(seed, Integral) else crc32(str(seed).encode())
 

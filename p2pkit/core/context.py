@@ -65,7 +65,7 @@ class Context(Interface):
         """
         ...
 
-    def send(self, to: Address, message: Any) -> None:
+    def send(self, to: Address | Contact, message: Any) -> None:
         """Send one message; a datagram may be lost, a stream must be connected."""
         ...
 
@@ -96,7 +96,7 @@ class BothContext(StreamContext, Interface):
     `send` sends a datagram; messages from streams are passed to `receive_stream`.
     """
 
-    def send_stream(self, to: Address, message: Any) -> None:
+    def send_stream(self, to: Address | Contact, message: Any) -> None:
         """Send one message on the stream to `to`; dropped if none is open."""
         ...
 

@@ -3,18 +3,19 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from copy import deepcopy
+from functools import partial
 from hashlib import sha256
 from itertools import chain
 from math import inf
-from typing import TYPE_CHECKING, Any, get_args
+from typing import TYPE_CHECKING, Any, cast, get_args, overload
 
 from p2pkit.core.canonical import canonical
 from p2pkit.core.events import Event, Finished, Record
 from p2pkit.core.libraries import load
-from p2pkit.core.trace_losses import Losses, warn_at_caller
+from p2pkit.core.trace_losses import IncompleteTrace, Losses
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -31,7 +32,8 @@ class Trace:
     limit : int
         Maximum number of records kept, at least 1. Older ones are dropped; `let_go`
         counts them, and `digest` still covers them. A query or a loop whose answer may
-        lack one of them gives a warning.
+        lack one of them raises `LocalProtocolError`. Recent records can always be read
+        from the end, as in ``trace[-10:]`` and ``trace.of(Finished)[-1]``.
 
     Examples
     --------
@@ -71,7 +73,6 @@ class Trace:
         A class also matches its earlier definitions, so the events are still found
         after its cell has run again or its module was reloaded.
         """
-        check_kinds(self, [kind.__name__ for kind in flatten_types(types)])
         records = kept(self)
         matching = {
             kind
@@ -79,12 +80,17 @@ class Trace:
             if issubclass(kind, types)
             or any(redefines(wanted, base) for wanted in types for base in kind.__mro__)
         }
-        return [record for record in records if type(record.event) in matching]
+        found = [record for record in records if type(record.event) in matching]
+        if lost := _lost_kinds(self, [kind.__name__ for kind in flatten_types(types)]):
+            if self._gap_at >= self.let_go:  # records are missing in the middle
+                raise self._error(lost)
+            return cast("list[Record]", _Tail(found, partial(self._error, lost)))
+        return found
 
     def since(self, count: int) -> list[Record]:
-        """Return the kept records that came after the first `count` ever appended."""
+        """Return the records that came after the first `count` ever appended."""
         if count < self.let_go or count <= self._gap_at:
-            self._warn("records")
+            raise self._error()
         return list(self._records)[max(0, count - self.let_go) :]
 
     def digest(self) -> str:
@@ -116,21 +122,25 @@ class Trace:
 
     def __iter__(self) -> Iterator[Record]:
         if self._losses.count:
-            self._warn("records")
+            raise self._error()
         return iter(kept(self))
 
     def __reversed__(self) -> Iterator[Record]:
         yield from reversed(kept(self))
         if self._losses.count:  # a search that ends sooner has missed nothing
-            self._warn("records")
+            raise self._error()
 
     def __len__(self) -> int:
         return len(self._records)
 
-    def __getitem__(self, index: int) -> Record:
-        if self.let_go and index >= 0:
-            self._warn("records")
-        return self._records[index]
+    @overload
+    def __getitem__(self, index: int) -> Record: ...
+    @overload
+    def __getitem__(self, index: slice) -> list[Record]: ...
+    def __getitem__(self, index: int | slice) -> Record | list[Record]:
+        if self.let_go and not _is_recent(index, len(self)):
+            raise self._error()
+        return kept(self)[index] if isinstance(index, slice) else self._records[index]
 
     def __repr__(self) -> str:
         gone = f", {self.let_go:,} older discarded" if self.let_go else ""
@@ -141,23 +151,60 @@ class Trace:
         self._losses.merge(losses)
         self._gap_at = self.let_go + len(self)
 
-    def _warn(self, what: str) -> None:
-        # No count: Python shows a repeated warning once only if its text is the same.
-        remedies = []
-        if self.let_go:
-            remedies.append(f"pass Cluster a trace_limit= above {self.limit:,}")
-        if self._gap_at >= 0:
-            remedies.append(
-                "emit fewer events at once, so that hosts can send them all"
-            )
-        remedy = ", and ".join(remedies) or "repeat the run"
-        warn_at_caller(
-            f"this result may be incomplete: the trace has dropped {what}; {remedy}"
+    def _error(self, what: str = "records") -> IncompleteTrace:
+        remedy = f"pass Cluster a trace_limit= above {self.limit:,}"
+        if self._gap_at >= 0 and not self.let_go:
+            remedy = "its hosts could not send them, so repeat the run"
+        return IncompleteTrace(
+            f"the trace has dropped {what}, which this answer needs: {remedy}; or read "
+            "only recent records, as in trace[-100:]"
         )
 
 
-# For the kit's own readers, which take a trace or any other records. Each warns only of
-# the losses that matter to it.
+class _Tail(Sequence[Record]):
+    """The records of a query that lacks older ones; readable only from the end."""
+
+    def __init__(
+        self, records: list[Record], error: Callable[[], IncompleteTrace]
+    ) -> None:
+        self._records = records
+        self._error = error
+
+    def __getitem__(self, index: Any) -> Any:
+        if not _is_recent(index, len(self._records)):
+            raise self._error()
+        return self._records[index]
+
+    def __reversed__(self) -> Iterator[Record]:
+        yield from reversed(self._records)
+        raise self._error()
+
+    def __bool__(self) -> bool:
+        return bool(self._records or len(self))
+
+    def __len__(self) -> int:
+        raise self._error()
+
+    def __eq__(self, other: object) -> bool:
+        raise self._error()
+
+    __hash__ = None  # type: ignore[assignment]
+
+    def __repr__(self) -> str:
+        return f"<The last {len(self._records):,} records; {self._error()}>"
+
+
+def _is_recent(index: int | slice, count: int) -> bool:
+    """Return whether an index or a slice reaches only the last `count` items."""
+    if not isinstance(index, slice):
+        return -count <= index < 0
+    is_forward = index.step is None or index.step > 0
+    oldest, newest = (index.start, index.stop)[:: 1 if is_forward else -1]
+    return oldest is not None and -count <= oldest < 0 and (newest or 0) <= 0
+
+
+# For the kit's own readers, which take a trace or any other records. Each raises only
+# for the losses that matter to it.
 
 
 def _digested(record: Record) -> bytes:
@@ -169,7 +216,7 @@ def _digested(record: Record) -> bytes:
 
 
 def kept(records: Iterable[Record]) -> list[Record]:
-    """Return the records, without a warning about those that a trace has dropped."""
+    """Return the records, also of a trace that has dropped others."""
     # A copy: the cluster's control thread may append while a cell reads.
     return list(records._records if isinstance(records, Trace) else records)
 
@@ -180,30 +227,27 @@ def dropped_count(trace: Trace) -> int:
 
 
 def check_kinds(records: Iterable[Record], kinds: Iterable[str]) -> None:
-    """Warn if a trace may have dropped events of the classes with these names."""
-    if isinstance(records, Trace):
-        lost = [kind for kind in sorted(kinds) if records._losses.may_include([kind])]
-        if lost:
-            records._warn(f"events ({', '.join(lost)})")
+    """Raise if a trace may have dropped events of the classes with these names."""
+    if isinstance(records, Trace) and (lost := _lost_kinds(records, kinds)):
+        raise records._error(lost)
 
 
-def may_lack_item(records: Iterable[Record], what: Any, origin_s: float = -inf) -> bool:
-    """Return whether a trace may have dropped receipts of an item."""
-    return isinstance(records, Trace) and records._losses.may_include_item(
-        what, origin_s
-    )
+def _lost_kinds(trace: Trace, kinds: Iterable[str]) -> str:
+    lost = [kind for kind in sorted(kinds) if trace._losses.may_include([kind])]
+    return f"events ({', '.join(lost)})" if lost else ""
 
 
 def check_item(records: Iterable[Record], what: Any, origin_s: float) -> None:
-    """Warn if a trace may have dropped receipts of an item that began at `origin_s`."""
-    if isinstance(records, Trace) and may_lack_item(records, what, origin_s):
-        records._warn("receipts of this message")
+    """Raise if a trace may lack receipts of an item that began at `origin_s`."""
+    if isinstance(records, Trace) and records._losses.may_include_item(what, origin_s):
+        what = "receipts of this message"
+        raise records._error(what)
 
 
 def select(
     records: Iterable[Record], *types: type[Event], since_s: float = -inf
 ) -> list[Record]:
-    """Return the records of these classes; warn of losses from `since_s` on."""
+    """Return the records of these classes; raise for losses from `since_s` on."""
     if isinstance(records, Trace) and since_s <= records._losses.until_s:
         check_kinds(records, [kind.__name__ for kind in types])
     return [record for record in kept(records) if isinstance(record.event, types)]

@@ -1,26 +1,21 @@
-"""A summary of the records that a trace lacks, and the warning for a short answer."""
+"""A summary of the records that a trace lacks, and the error for a short answer."""
 
-import os
-import sys
-import warnings
 from collections.abc import Iterable
 from functools import lru_cache
 from math import inf
-from types import FrameType
 from typing import Any
 
 import msgspec
 
+from p2pkit.core.errors import LocalProtocolError
 from p2pkit.core.events import Event, Heard, Record
 
 MAX_ITEMS = 100_000
 """Maximum number of disseminated items whose dropped receipts are remembered."""
 
-_PACKAGE_DIR = os.path.join(os.path.dirname(os.path.dirname(__file__)), "")
 
-
-class IncompleteTraceWarning(UserWarning):
-    """An answer was computed from a trace that lacks records which it may need."""
+class IncompleteTrace(LocalProtocolError):
+    """The answer to a query may need records that the trace has dropped."""
 
 
 def receipt_of(event: Event) -> Heard | None:
@@ -94,13 +89,3 @@ def _hash(what: Any) -> int:
         return hash(what)
     except TypeError:  # all unhashable ids count as one
         return 0
-
-
-def warn_at_caller(reason: str) -> None:
-    """Issue an `IncompleteTraceWarning` for the first caller outside p2pkit."""
-    frame: FrameType | None = sys._getframe()
-    level = 1
-    while frame and frame.f_code.co_filename.startswith(_PACKAGE_DIR):
-        frame = frame.f_back
-        level = level + 1
-    warnings.warn(reason, IncompleteTraceWarning, stacklevel=level)

@@ -296,7 +296,9 @@ class DatagramContext(NetContext):
         self._faults = node.network.faults
         self._gate = node.network.gate
 
-    def send(self, to: Address, message: Any) -> None:
+    def send(self, to: Address | Contact, message: Any) -> None:
+        if isinstance(to, Contact):
+            to = to.address
         data = self._encode(message)
         tally = self._sent[type(message)]
         tally.messages += 1

@@ -315,8 +315,10 @@ class StreamContext(NetContext):
     __slots__ = ()
     _node: StreamNode
 
-    def send(self, to: Address, message: Any) -> None:
+    def send(self, to: Address | Contact, message: Any) -> None:
         """Send one message on the stream to `to`; dropped if none is open."""
+        if isinstance(to, Contact):
+            to = to.address
         node = self._node
         data = self._encode(message)
         tally = self._sent[message.__class__]

@@ -32,6 +32,7 @@ from p2pkit.core import (
 from p2pkit.core.description import Script, Stage
 from p2pkit.core.driver import seeded
 from p2pkit.core.guide import Guide
+from p2pkit.core.trace_losses import IncompleteTrace
 from p2pkit.faults import Partition
 from p2pkit.observe.epidemic import receipt_of
 from p2pkit.protocols.registry import describe, listing_of
@@ -407,7 +408,14 @@ def _last_path(stage: Stage, node: str) -> Record | None:
     Only broadcasts that the node originated count. A search by flooding is both a
     broadcast and a lookup, but the steps of that lookup are only the hits.
     """
-    own = [record for record in stage.records() if record.node == node] if node else []
+    try:
+        own = (
+            [record for record in stage.records() if record.node == node]
+            if node
+            else []
+        )
+    except IncompleteTrace:  # the script's outcome stands without a path
+        own = []
     origins = [
         record
         for record in own

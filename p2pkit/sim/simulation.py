@@ -646,7 +646,9 @@ class SimContext:
         node = self._node
         return self._scheduler.now_s * node.pace + node.drift_s
 
-    def send(self, to: Address, message: Any) -> None:
+    def send(self, to: Address | Contact, message: Any) -> None:
+        if isinstance(to, Contact):
+            to = to.address
         data = self._encode(message)
         scheduler = self._scheduler
         tally = self._sent[type(message)]
@@ -988,8 +990,10 @@ class SimStreamContext(SimContext):
     __slots__ = ()
     _node: SimStreamNode
 
-    def send(self, to: Address, message: Any) -> None:
+    def send(self, to: Address | Contact, message: Any) -> None:
         """Send one message on the stream to `to`; dropped if none is open."""
+        if isinstance(to, Contact):
+            to = to.address
         node = self._node
         scheduler = self._scheduler
         data = self._encode(message)

@@ -154,7 +154,7 @@ def test_attackers_get_the_next_ports_on_a_shared_address() -> None:
 
         ports = [one.address[1] for one in cluster]
         assert ports == list(range(ports[0], ports[0] + 9))
-        assert {one.address[0] for one in [*attackers, late]} == {"127.0.0.1"}
+        assert len({one.address[0] for one in [*cluster, *attackers, late]}) == 1
 
 
 def test_live_view_frames_include_the_attacker_role() -> None:

@@ -3,6 +3,7 @@
 import pytest
 
 from p2pkit import Cluster
+from p2pkit.core import ClusterError, LocalProtocolError
 from p2pkit.protocols import Gnutella, Gossipsub, Kademlia
 from p2pkit.protocols.kademlia.switchable import SwitchableKademlia
 from p2pkit.protocols.pubsub.messages import Weights
@@ -18,16 +19,13 @@ from p2pkit.protocols.pubsub.messages import Weights
         (Gossipsub, {"scoring": True, "weights": Weights(crowd=-5)}, "crowd"),
     ],
 )
-def test_a_defense_warns_only_on_a_shared_address(protocol, settings, name):
+def test_a_defense_is_refused_only_on_a_shared_address(protocol, settings, name):
     for options in (settings, {"config": protocol.Config(**settings)}):
-        with pytest.warns(UserWarning, match=f"{name}=.*virtual time") as caught:
+        with pytest.raises(ClusterError, match=f"{name}=.*virtual time"):
             Cluster(
                 protocol, 2, carrier="virtual", addresses="shared", **options
             ).close()
-        assert caught[0].filename == __file__
-        Cluster(
-            protocol, 2, carrier="virtual", **options
-        ).close()  # warnings are errors
+        Cluster(protocol, 2, carrier="virtual", **options).close()
 
 
 @pytest.mark.parametrize(
@@ -38,27 +36,26 @@ def test_a_defense_warns_only_on_a_shared_address(protocol, settings, name):
         (Gossipsub, {"scoring": True, "weights": Weights()}),
     ],
 )
-def test_a_default_warns_only_if_it_is_asked_for(protocol, settings):
+def test_a_default_is_refused_only_if_it_is_asked_for(protocol, settings):
     options = {"carrier": "virtual", "addresses": "shared"}
-    with pytest.warns(UserWarning, match="virtual time"):
+    with pytest.raises(ClusterError, match="virtual time"):
         Cluster(protocol, 2, **options, **settings).close()
     Cluster(protocol, 2, config=protocol.Config(**settings), **options).close()
 
 
-@pytest.mark.parametrize(("addresses", "warnings"), [("shared", 1), ("own", 0)])
-def test_switching_a_defense_on_warns_once(addresses, warnings, caplog):
-    options = {"carrier": "virtual", "addresses": addresses, "seed": 1}
+def test_switching_a_defense_on_is_refused():
+    options = {"carrier": "virtual", "addresses": "shared", "seed": 1}
     with Cluster(SwitchableKademlia, 6, **options) as cluster:
-        for node in cluster.wait_ready():
-            node.configure(max_per_net=1)
+        with pytest.raises(LocalProtocolError, match="cannot be measured here"):
+            cluster.wait_ready()[0].configure(max_per_net=1)
 
-    assert caplog.text.count("cannot be measured here") == warnings
+        assert len(cluster[0].lookup(42)) >= 5
 
 
-def test_the_default_of_a_users_subclass_warns():
+def test_the_default_of_a_users_subclass_is_refused():
     class Strict(Kademlia):
         class Config(Kademlia.Config, frozen=True, kw_only=True):
             max_per_net: int = 1
 
-    with pytest.warns(UserWarning, match="max_per_net=1"):
+    with pytest.raises(ClusterError, match="max_per_net=1"):
         Cluster(Strict, 2, carrier="virtual", addresses="shared").close()

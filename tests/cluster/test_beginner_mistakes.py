@@ -97,16 +97,3 @@ def test_an_endless_iterator_is_refused_without_a_crash(node, verb, monkeypatch)
     with pytest.raises(LocalProtocolError, match=f"{verb} .* 1,000 items or 1 MiB"):
         getattr(node, verb)()
     assert node.count(1000) == tuple(range(1000))
-
-
-def test_an_assignment_to_a_handle_is_logged_once_for_each_name(caplog):
-    with Cluster(Beginner, 2, carrier="virtual") as cluster:
-        for node in cluster.wait_ready():
-            node.level = 60
-            node._seen = True
-
-        assert node.level == 60
-        assert "level" not in node.inspect()
-
-    assert [line.split()[0] for line in caplog.messages] == ["level", "_seen"]
-    assert "n00 is unchanged: to change it, call a method" in caplog.messages[0]

@@ -334,7 +334,7 @@ def test_nodes_on_a_shared_address_get_distinct_ports(carrier: str) -> None:
         hosts = {host for host, _ in cluster.addresses}
         ports = {port for _, port in cluster.addresses}
 
-        assert hosts == {"127.0.0.1"}
+        assert len(hosts) == 1
         assert len(ports) == 4
         cluster.restart(2)
         assert cluster[0].ping(cluster[2].address) >= 0

@@ -275,9 +275,9 @@ def test_message_class_redefined_after_its_codec_raises_a_clear_error(kernel):
 def test_error_names_an_unpicklable_global(kernel):
     with pytest.raises(CellError, match=r"Locking.go uses the global variable 'guard'"):
         kernel.run("""
-            guard = threading.Lock()
+            guard = (n for n in [1])
             class Locking(Quiet):
-                def go(self): return guard.locked()
+                def go(self): return next(guard)
             small(Locking, "real").start()
         """)
 
@@ -387,7 +387,7 @@ def test_ipython_autoreload_updates_the_code_in_host_processes(kernel):
 
 
 @pytest.mark.slow
-def test_a_module_that_cannot_be_pickled_warns_only_if_it_was_edited(kernel):
+def test_a_module_with_a_lock_runs_as_it_was_imported(kernel):
     more = "import threading\nLOCK = threading.Lock()\nclass Protocol(Protocol):\n"
     more += "    def locked(self): return LOCK.locked()"
     write(kernel, "locking", 1, more)
@@ -396,8 +396,7 @@ def test_a_module_that_cannot_be_pickled_warns_only_if_it_was_edited(kernel):
     assert kernel.stderr == ""
 
     write(kernel, "locking", 22, more)
-    kernel.run("ask(locking.Mine, 'locked')")
-    assert "locking.py was edited after it was imported" in kernel.stderr
+    assert kernel.value("ask(locking.Mine, 'version')") == [(1, 1, 1)] * 2
 
 
 @pytest.mark.slow

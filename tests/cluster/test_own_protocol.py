@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import threading
 from typing import Any
 
 import pytest
@@ -273,9 +272,9 @@ def test_warns_about_a_method_shadowed_by_the_node_handle():
 
 def test_unpicklable_protocol_class_is_reported():
     class Locked(Greeter):
-        lock = threading.Lock()
+        numbers = (number for number in [1])
 
-    with pytest.raises(ClusterError, match=r"Locked cannot be sent .* in its __init__"):
+    with pytest.raises(ClusterError, match=r"Locked\.numbers.* in its __init__"):
         Cluster(Locked, 2).start()
 
 
@@ -329,9 +328,7 @@ def test_unwritable_run_folder_does_not_mask_the_users_error(tmp_path):
         (folder / "trace.msgpack").mkdir()
         raise KeyError("mine")
 
-    assert any(
-        f"run folder {folder} could not" in one for one in caught.value.__notes__
-    )
+    assert any("is not from a run" in note for note in caught.value.__notes__)
 
 
 def test_handles_of_one_node_are_equal():

@@ -25,8 +25,6 @@ from p2pkit.view.render.operation.figure import draw_figure
 from tests.scenes.stories import final_report, watched
 from tests.support.private_network import needs_private_network
 
-pytestmark = pytest.mark.usefixtures("classes_by_value")
-
 HEADER_BYTES = 14 + 20 + 8
 ON_SOCKETS = [pytest.mark.sockets, pytest.mark.slow]
 HOST = pytest.param({"processes": 2}, marks=ON_SOCKETS, id="host")

@@ -20,8 +20,6 @@ from p2pkit.scenes.story_text import duration_text
 from tests.scenes.stories import final_report, watched
 from tests.view.command_runner import CommandRunner
 
-pytestmark = pytest.mark.usefixtures("classes_by_value")
-
 
 class Write(Message, frozen=True):
     pass

@@ -27,8 +27,6 @@ from tests.scenes.generated_programs import seeds
 from tests.scenes.stories import final_report, watched
 from tests.support.private_network import needs_private_network
 
-pytestmark = pytest.mark.usefixtures("classes_by_value")
-
 UDP_HEADER_BYTES = 14 + 20 + 8
 SOCKETS = [pytest.mark.sockets, pytest.mark.slow]
 

@@ -17,7 +17,6 @@ from tests.support.wireshark import needs_tshark, tshark
 pytestmark = [
     pytest.mark.sockets,
     pytest.mark.slow,
-    pytest.mark.usefixtures("classes_by_value"),
 ]
 
 

@@ -17,7 +17,6 @@ from tests.support.private_network import needs_private_network
 pytestmark = [
     pytest.mark.sockets,
     pytest.mark.slow,
-    pytest.mark.usefixtures("classes_by_value"),
     needs_private_network,
 ]
 

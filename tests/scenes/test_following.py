@@ -25,8 +25,6 @@ from p2pkit.scenes.start import SCENES, start_scene
 from p2pkit.view.sessions.panels import node_sections
 from tests.view.command_runner import CommandRunner, await_cost, follow
 
-pytestmark = pytest.mark.usefixtures("classes_by_value")
-
 
 def call_unfollowed(cluster, verb, *args):
     """Call node 0 as a workload does, which leaves the view on its action."""

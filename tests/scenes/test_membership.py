@@ -27,8 +27,6 @@ from p2pkit.scenes.director import director
 from p2pkit.textbook import RandomWalk
 from tests.scenes.stories import Pusher, connect, final_report, watched
 
-pytestmark = pytest.mark.usefixtures("classes_by_value")
-
 
 class Token(Message, frozen=True):
     text: str = ""

@@ -18,8 +18,6 @@ from p2pkit.scenes.start import start_scene
 from tests.support.sizes import slow
 from tests.view.command_runner import CommandRunner, follow
 
-pytestmark = pytest.mark.usefixtures("classes_by_value")
-
 
 def scenes_of(played):
     """Return the picture after each step, from the start to the outcome."""

@@ -9,8 +9,6 @@ from p2pkit.scenes.director import director
 from p2pkit.view.model.route import route_of
 from tests.scenes.stories import Pusher, connect, final_report, watched
 
-pytestmark = pytest.mark.usefixtures("classes_by_value")
-
 ON_SOCKETS = pytest.param(
     {"processes": 2}, marks=[pytest.mark.sockets, pytest.mark.slow]
 )

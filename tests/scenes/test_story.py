@@ -15,8 +15,6 @@ from p2pkit.scenes.steps import broadcast_of
 from tests.scenes.stories import final_report, watched
 from tests.support.capturing import packets_in
 
-pytestmark = pytest.mark.usefixtures("classes_by_value")
-
 
 def numbers_in(story, pattern):
     return tuple(map(int, re.search(pattern, story.sentence).groups()))

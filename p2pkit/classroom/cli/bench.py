@@ -1,5 +1,6 @@
 """`p2pkit bench`: run an experiment and compare it with the published results."""
 
+import io
 import json
 import os
 import sys
@@ -15,6 +16,7 @@ import msgspec
 from p2pkit.classroom.published import Row, experiment
 from p2pkit.cli.guard import FAILED, fail, say, warn
 from p2pkit.core import LabError
+from p2pkit.core._files import replace_file
 from p2pkit.core.libraries import install_line, load
 
 COLUMNS = (23, 20, 11, 22, 4)
@@ -66,7 +68,10 @@ def run_bench(
     if out:
         from p2pkit.classroom.matrix import heat_map
 
-        heat_map(finished).figure.savefig(out, bbox_inches="tight")  # type: ignore[union-attr]
+        figure: Any = heat_map(finished).figure
+        picture = io.BytesIO()
+        figure.savefig(picture, format=out.suffix[1:] or None, bbox_inches="tight")
+        replace_file(out, picture.getvalue())
         (warn if as_json else say)(f"The heat map is in {out}.")
     if not all(verdicts):
         raise SystemExit(FAILED)

@@ -18,7 +18,6 @@ from time import perf_counter
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from p2pkit.cluster import Cluster
-from p2pkit.cluster.keywords import refuses
 from p2pkit.cluster.processes.pickling import pack
 from p2pkit.core import Address, Crashed, InvariantViolated, PeerUnreachable, Record
 from p2pkit.core.driver import Tally, seeded
@@ -229,16 +228,11 @@ def sweep_rows(
 
 
 def _run_cell(run: Callable[..., Any], conditions: dict[str, Any], cell: Cell) -> Rows:
-    # Not a closure: that is pickled with its globals, and `refuses` cannot be.
-    arguments = conditions | cell
-    token = refuses.set(arguments.__contains__)
     try:
-        return as_rows(run(**arguments), cell)
+        return as_rows(run(**conditions | cell), cell)
     except Exception as error:
         error.add_note(f"in the run with {describe(cell)}")
         raise
-    finally:
-        refuses.reset(token)
 
 
 def sweep(

@@ -16,10 +16,13 @@ _IGNORED = ("description", "_abc_impl")
 
 
 def edited_names(kind: type, original: type) -> Iterator[str]:
-    """Yield the members and globals that a class has changed, added or removed."""
+    """Yield the members and globals that a class has changed or removed.
+
+    An added member is no edit, since only changed code would use it.
+    """
     members = _members(kind)
     expected = _members(original)
-    for name in members | expected:
+    for name in expected:
         if not _is_same(members.get(name), expected.get(name)):
             yield name
     if issubclass(kind, original):

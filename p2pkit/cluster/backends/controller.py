@@ -32,7 +32,7 @@ POLL_S = 0.25
 REPORT_KINDS = (
     "records",
     "news",
-    "printed",
+    "output",
     "warned",
     "notes",
     "counters",
@@ -95,11 +95,21 @@ class Controller:
         self._why_closed = CLOSED
         self._needed_path = folder  # without it, no further host can start
         self._thread_id: int | None = None
+        self._context: zmq.Context[Any] | None = None
+        self._is_launcher_open = False
+        self._cleanup = threading.Lock()  # taken by the thread, or else by `close`
+        self._thread = threading.Thread(
+            target=self._run, name="p2pkit-controller", daemon=True
+        )
         self.packer = Packer()
 
     def open(self, sys_path: list[str], preload: list[str]) -> Future[None]:
-        """Bind, open the launcher, start the thread; return the launcher's future."""
-        self._context: zmq.Context[Any] = zmq.Context()
+        """Bind, open the launcher, start the thread; return the launcher's future.
+
+        Call `close` even if this fails or is interrupted: the finalizer of a ZeroMQ
+        context waits forever for sockets that are still open.
+        """
+        self._context = zmq.Context()
         server_key, server_secret = sockets.make_keys()
         public, secret = sockets.make_keys()
         self._authenticator = sockets.Authenticator(self._context, public)
@@ -109,9 +119,7 @@ class Controller:
         is_remote = self.fleet is not None
         startup = HostStartup(endpoint, *keys, sys_path, preload, is_remote)
         prepared = self.launcher.open(startup, self.log)
-        self._thread = threading.Thread(
-            target=self._run, name="p2pkit-controller", daemon=True
-        )
+        self._is_launcher_open = True
         self._thread.start()
         return prepared
 
@@ -138,7 +146,9 @@ class Controller:
         """Stop all hosts and the thread."""
         self._closing = True
         self._wake_thread()
-        if threading.current_thread() is not self._thread:
+        if self._cleanup.acquire(blocking=False):
+            self._shut_down()
+        elif self._thread.is_alive() and threading.current_thread() is not self._thread:
             self._thread.join()
 
     def _pack(self, args: tuple[Any, ...]) -> bytes:
@@ -160,11 +170,7 @@ class Controller:
         if self.fleet is None:
             port = self._router.bind_to_random_port("tcp://127.0.0.1")
             return f"tcp://127.0.0.1:{port}"
-        try:
-            return self.fleet.bind(self._router, self._post)
-        except SpawnFailed:
-            self._shut_down()
-            raise
+        return self.fleet.bind(self._router, self._post)
 
     def _post(self, call: Callable[[], None]) -> None:
         if self._closing:
@@ -181,6 +187,8 @@ class Controller:
             self._wake_send.send(b"!")
 
     def _run(self) -> None:
+        if not self._cleanup.acquire(blocking=False):
+            return
         self._thread_id = threading.get_ident()
         # `zmq.Poller` makes several times as many system calls as a selector.
         handlers: dict[int, Callable[[], object]] = {
@@ -222,10 +230,12 @@ class Controller:
 
     def _shut_down(self) -> None:
         self._closing = True
-        self.launcher.close()
+        if self._is_launcher_open or self.fleet is not None:
+            self.launcher.close()
         for number in list(self._links):
             self._mark_dead(number, self._why_closed)
-        self._context.destroy(0)
+        if self._context is not None:
+            self._context.destroy(0)
         self._wake_send.close()
         self._wake_recv.close()
 

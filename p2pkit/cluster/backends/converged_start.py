@@ -37,7 +37,7 @@ def is_requested(arguments: dict[str, Any], nodes: int, config: Any) -> bool:
     wanted = 'converged is True or False, or "inherited"'
     validate(is_valid, wanted, value, ClusterError)
     if value is None and _asks_for_quick_join(arguments["protocol_class"], config):
-        value = not _obstacle(arguments)
+        value = not (_obstacle(arguments) or _edits(arguments["protocol_class"]))
     if value is None and nodes >= MIN_NODES_FOR_ADVICE and not _obstacle(arguments):
         logging.getLogger("p2pkit").warning(
             "simulating the joins of %d nodes is slow: pass converged=True to compute "
@@ -47,26 +47,24 @@ def is_requested(arguments: dict[str, Any], nodes: int, config: Any) -> bool:
     if value and (obstacle := _obstacle(arguments)):
         reason = f"cannot start converged: {obstacle}; or leave out converged="
         raise ClusterError(reason)
-    if value and value != "inherited":
-        _warn_if_edited(arguments["protocol_class"])
+    kind = arguments["protocol_class"]
+    if value and value != "inherited" and (names := _edits(kind)):
+        reason = (
+            f"cannot start converged: {kind.__name__} differs in {', '.join(names)} "
+            "from the class that its computed tables were written for, so they would "
+            "hide the edit. Pass converged=False to let it build its tables, or "
+            'converged="inherited" if it would build the same ones; or give it a '
+            "static method start_converged(nodes)"
+        )
+        raise ClusterError(reason)
     return bool(value)
 
 
 @lru_cache(maxsize=64)  # a sweep creates a cluster for every seed
-def _warn_if_edited(kind: type[Any]) -> None:
-    """Warn once if a class is not the one that its tables were written for."""
+def _edits(kind: type[Any]) -> list[str]:
+    """Return where a class differs from the one that its tables were written for."""
     original = _owner_of_tables(kind)
-    names = list(edited_names(kind, original)) if original else ["its code"]
-    if names:
-        logging.getLogger("p2pkit").warning(
-            "%s differs in %s from the class that its computed tables were written "
-            "for, so results may be those of the unedited protocol. Pass "
-            'converged=False to let it build its tables, or converged="inherited" if '
-            "it would build the same ones; or give it a static method "
-            "start_converged(nodes)",
-            kind.__name__,
-            ", ".join(names),
-        )
+    return list(edited_names(kind, original)) if original else ["its code"]
 
 
 def _owner_of_tables(kind: type[Any]) -> type[Any] | None:

@@ -1,7 +1,6 @@
 """A host process: runs nodes on one event loop, under the controller's command."""
 
 import asyncio
-import io
 import json
 import os
 import pickle
@@ -15,7 +14,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from functools import cached_property
 from pkgutil import resolve_name
-from typing import Any
+from typing import Any, TextIO
 
 import msgspec
 import zmq
@@ -23,6 +22,7 @@ import zmq.utils.monitor
 
 from p2pkit.cluster.backends.carrier import Stall
 from p2pkit.cluster.backends.external import is_external
+from p2pkit.cluster.backends.output import OutputForwarder
 from p2pkit.cluster.backends.population import Population, import_error
 from p2pkit.cluster.backends.socket_population import MAX_SUSPEND_S, SocketPopulation
 from p2pkit.cluster.backends.stalls import watch_for_stalls
@@ -62,10 +62,9 @@ COUNTED_NODES_HZ = 250
 SUSPENDED_COMMANDS = frozenset({"count", "tap", "tap_remotely", "untap"})
 """Commands that a host executes while it is suspended."""
 
-MAX_STDOUT_CHARS = 65_536
-"""Maximum characters that a host's nodes may print per batch of records."""
 MAX_RECORDS = 20_000
-"""Maximum records buffered per batch; further ones are counted and dropped."""
+"""Maximum records per batch. Further ones are dropped only while the controller takes
+no batch, as after it has been suspended for long."""
 
 
 def serve(handover: wire.HostStartup, identity: bytes, life_line: int) -> None:
@@ -116,8 +115,7 @@ class Host:
     async def run(self) -> None:
         """Serve until the process ends."""
         self._loop = asyncio.get_running_loop()
-        sys.stdout = self._stdout = StdoutForwarder(self._loop, self._flush)
-        self._log_warning = warnings.showwarning
+        self._output = OutputForwarder(self._flush_soon)
         warnings.showwarning = self._on_warning
         self._setup: asyncio.Future[tuple[int, dict[str, Any]]]
         self._setup = self._loop.create_future()
@@ -125,6 +123,7 @@ class Host:
         self._listen(self._monitor, self._read_connection_events)
         self._send(wire.pack_reply("hello", 0, os.getpid()))
         call, setup = await self._setup
+        self._output.configure(setup["logging"])
         try:
             protocol_class, config, sampling = unpack(setup["code"])
         except Exception as error:  # noqa: BLE001  # an import may raise anything
@@ -285,6 +284,8 @@ class Host:
     def _on_record(self, record: Record) -> None:
         if self._records_timer is None:
             self._records_timer = self._loop.call_later(BATCH_S, self._on_records_timer)
+        if len(self._records) >= MAX_RECORDS:
+            self._flush()
         if len(self._records) < MAX_RECORDS or type(record.event) in (Crashed, Dropped):
             self._records.append(record)
         else:
@@ -298,11 +299,20 @@ class Host:
         self._lost_answers.append((tid, record))
 
     def _on_warning(
-        self, message: Warning | str, category: type[Warning], *where: Any, **more: Any
+        self,
+        message: Warning | str,
+        category: type[Warning],
+        filename: str,
+        lineno: int,
+        file: TextIO | None = None,
+        line: str | None = None,
     ) -> None:
-        """Log a warning, and send those meant for users to the controller."""
-        self._log_warning(message, category, *where, **more)
-        if issubclass(category, UserWarning):
+        """Log a warning; the controller repeats one that is meant for users."""
+        text = warnings.formatwarning(message, category, filename, lineno, line)
+        if not issubclass(category, UserWarning):
+            sys.stderr.write(text)
+        else:
+            self._output.log_file.write(text)
             data = wire.pack_reply("warned", 0, str(message))
             if threading.current_thread() is threading.main_thread():
                 self._send(data)
@@ -316,13 +326,16 @@ class Host:
         self._records_timer = None
         self._flush()
 
+    def _flush_soon(self) -> None:
+        self._loop.call_soon_threadsafe(self._loop.call_later, BATCH_S, self._flush)
+
     def _flush(self) -> None:
         """Send all that is ready; replies last, so a result never lacks its trace."""
         if self._unsent:
             return
         items = []
-        if text := self._stdout.take():
-            items.append(wire.pack_reply("printed", 0, text))
+        if output := self._output.take():
+            items.append(wire.pack_reply("output", 0, output))
         if self._losses.count:
             items.append(wire.pack_reply("losses", 0, self._losses))
             self._losses = Losses(items=None)
@@ -361,36 +374,6 @@ class Host:
             self._exit_timer = None
         if event == zmq.EVENT_DISCONNECTED:
             self._exit_timer = self._loop.call_later(DISCONNECT_GRACE_S, _exit_alone)
-
-
-class StdoutForwarder(io.TextIOBase):
-    """Replaces stdout: buffers what nodes print, to forward it to the controller."""
-
-    def __init__(self, loop: asyncio.AbstractEventLoop, send: Callable[[], None]):
-        self._loop = loop
-        self._send = send
-        self._text = ""
-        self._cut_chars = 0
-
-    def write(self, text: str) -> int:
-        """Buffer the text for the next batch, up to `MAX_STDOUT_CHARS` characters."""
-        if not self._text and text:  # may run in a thread that the protocol started
-            self._loop.call_soon_threadsafe(self._loop.call_later, BATCH_S, self._send)
-        room = MAX_STDOUT_CHARS - len(self._text)
-        self._text += text[:room]
-        self._cut_chars += max(0, len(text) - room)
-        return len(text)
-
-    def take(self) -> str:
-        """Return and clear the buffered text, which says if it was cut."""
-        text, self._text = self._text, ""
-        cut_chars, self._cut_chars = self._cut_chars, 0
-        if cut_chars:
-            text += (
-                f"\n[{cut_chars:,} more characters of the nodes' output were cut: "
-                "print less at once, or return the text from a method]\n"
-            )
-        return text
 
 
 def _skip_breakpoint(*_: object, **__: object) -> None:

@@ -6,8 +6,10 @@ import sys
 import threading
 import time
 import warnings
+from collections import deque
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from concurrent.futures import Future
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -18,6 +20,7 @@ from p2pkit.cluster.backends.carrier import (
     require_outside_callback,
 )
 from p2pkit.cluster.backends.controller import Controller
+from p2pkit.cluster.backends.output import Output, logging_config
 from p2pkit.cluster.processes.descriptors import require_descriptors
 from p2pkit.cluster.processes.launcher import Launcher
 from p2pkit.cluster.processes.private import socket_denied_error
@@ -84,7 +87,7 @@ class RealCarrier:
         self._exiting: set[int] = set()  # exited, but `on_gone` has not returned yet
         self._activity = threading.Event()
         self._is_open = False
-        self._printed: list[str] = []
+        self._outputs: deque[Output] = deque()
         self._warned: dict[str, bool] = {}  # whether each warning was shown
         self._stalls: dict[int, Stall] = {}  # by host
         self._logged_stalls = ""
@@ -104,8 +107,8 @@ class RealCarrier:
         self._on_update = on_news
         module = self._task.protocol_class.__module__
         ours = [module] if module.startswith("p2pkit.") else []
+        self._is_open = True  # first, so that `close` follows an interrupt
         prepared = self._controller.open(list(sys.path), PRELOAD + ours)
-        self._is_open = True
         self._code = self._pack_code()  # while the supervisor prepares
         self._wait_all([prepared], "prepared")
         self._start(list(range(self.hosts)), self._task)
@@ -183,13 +186,18 @@ class RealCarrier:
         return timer
 
     def take_output(self) -> str:
-        """Return what nodes printed, and repeat each of their warnings here once."""
+        """Return what nodes printed, and show their logs, errors and warnings."""
         self._log_stalls()
         for text, is_shown in list(self._warned.items()):
             if not is_shown:
                 self._warned[text] = True
                 warnings.warn(text, stacklevel=5)
-        printed, self._printed = self._printed, []
+        printed = []
+        with suppress(IndexError):  # none is left; another thread may take some too
+            while True:
+                output = self._outputs.popleft()
+                output.show_errors()
+                printed.append(output.stdout)
         return "".join(printed)
 
     def signal(self, host: int, name: str) -> None:
@@ -254,14 +262,15 @@ class RealCarrier:
         except Exception as error:  # pickling may raise anything
             reason = (
                 f"{kind.__name__} cannot be sent to the host processes: {error}. "
-                "Create locks, files and similar objects in its __init__, so that each "
-                "node has its own"
+                "Create files, sockets and similar objects in its __init__, so that "
+                "each node has its own"
             )
             raise ClusterError(reason) from error
 
     def _start(self, hosts: list[int], task: HostConfig) -> None:
         faults = {"rules": task.rules, "link": task.link}
-        setup = {"code": self._code, "seed": task.seed, **faults}
+        setup: dict[str, Any] = {"code": self._code, "seed": task.seed, **faults}
+        setup["logging"] = logging_config()
         if self._fleet is not None:
             self._fleet.prepare(hosts)
         self._wait_all(self._controller.launch(hosts), "started")
@@ -313,8 +322,8 @@ class RealCarrier:
                 self.on_lost_answer(tid, record)
         elif kind == "counters":
             self.on_counters(value)
-        elif kind == "printed":
-            self._printed.append(value)
+        elif kind == "output":
+            self._outputs.append(value)
         elif kind == "warned":
             has_room = value in self._warned or len(self._warned) < MAX_WARNINGS
             self._warned.setdefault(value if has_room else MORE_WARNINGS, False)

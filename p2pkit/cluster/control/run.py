@@ -59,14 +59,14 @@ from p2pkit.core import (
 from p2pkit.core._notebook_errors import diagnosed
 from p2pkit.core.complete_graph import Members, Others, as_others
 from p2pkit.core.driver import DropWarnings, LazyRng
-from p2pkit.faults import Flapping, Link, Partition, Rule
+from p2pkit.faults import Rule
 from p2pkit.observe import NodeSnapshot, Snapshot, Trace, blocks
 from p2pkit.observe.calls import History
 from p2pkit.observe.snapshot import total
 
 if TYPE_CHECKING:
     from p2pkit.cluster.machines.fleet import Fleet
-    from p2pkit.cluster.options import RunFolder
+    from p2pkit.cluster.run_folders import RunFolder
     from p2pkit.observe.capture.packets import Packets
 
 # Cells from Copy as Python may import the two errors from here.
@@ -293,7 +293,6 @@ class ClusterRun:
 
     def apply_fault_plan(self) -> None:
         """Apply `rules` and `link` to every node."""
-        self.warn_of_missed_programs()
         self.watching.operations.loops.note_fault()
         replies = self.hosts.broadcast("plan", self._current_rules(), self.link)
         self.hosts.wait_for(replies)
@@ -304,28 +303,10 @@ class ClusterRun:
         departed = self.departed
         return members.readdress(rules, departed) if departed else rules
 
-    def warn_of_missed_programs(self) -> None:
-        """Log a warning if network faults miss what spawned programs send.
-
-        They still apply to what nodes send, also to these programs.
-        A partition never applies: it names nodes, and a program is in no group.
-        """
+    def spawned_names(self) -> list[str]:
+        """Return the running programs that are not exempt from faults."""
         self.spawned = [program for program in self.spawned if not program.is_gone]
-        programs = [program.argv[0] for program in self.spawned]
-        rules = [
-            rule.rule if isinstance(rule, Flapping) else rule for rule in self.rules
-        ]
-        if self.link in (None, Link()) and all(
-            isinstance(rule, Partition) for rule in rules
-        ):
-            return
-        reason = (
-            "network faults cannot be applied to what spawned programs send "
-            f"({', '.join(programs)}): run them as nodes with p2pkit.harness.Server, "
-            "or pass exempt=True to spawn to apply faults only to what nodes send"
-        )
-        if programs:
-            logging.getLogger("p2pkit").warning(reason)
+        return [program.argv[0] for program in self.spawned]
 
     def snapshot(self, details: bool, is_final: bool = False) -> Snapshot:
         """Return the current state of all nodes; a final snapshot crashes none."""

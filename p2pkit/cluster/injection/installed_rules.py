@@ -8,7 +8,7 @@ from p2pkit.cluster.control.journal import record_calls
 from p2pkit.cluster.control.run import ClusterRun
 from p2pkit.cluster.options import require_rules
 from p2pkit.core import ClusterError, brief
-from p2pkit.faults import Partition, Rule
+from p2pkit.faults import Flapping, Link, Partition, Rule
 
 
 class InstalledRules:
@@ -17,6 +17,7 @@ class InstalledRules:
     def __init__(self, run: ClusterRun, rules: Iterable[Rule]) -> None:
         self._run = run
         self.rules = require_rules(rules)
+        require_no_escape(run.spawned_names(), self.rules, None)
         run.rules += self.rules
         self._is_removed = False
         run.apply_fault_plan()
@@ -75,6 +76,24 @@ def partition(run: ClusterRun, groups: Sequence[Iterable[int]]) -> InstalledRule
         raise ClusterError(reason)
     rule = Partition([[node.address for node in group] for group in members])
     return InstalledRules(run, [rule])
+
+
+def require_no_escape(
+    programs: list[str], rules: Iterable[Rule], link: Link | None
+) -> None:
+    """Raise `ClusterError` if network faults would miss what these programs send.
+
+    A partition misses nothing: it names nodes, and a program is in no group.
+    """
+    plain = [rule.rule if isinstance(rule, Flapping) else rule for rule in rules]
+    has_rules = not all(isinstance(rule, Partition) for rule in plain)
+    if programs and (has_rules or link not in (None, Link())):
+        reason = (
+            "network faults cannot be applied to what spawned programs send "
+            f"({', '.join(programs)}): run them as nodes with p2pkit.harness.Server, "
+            "or pass exempt=True to spawn to apply faults only to what nodes send"
+        )
+        raise ClusterError(reason)
 
 
 def heal(run: ClusterRun) -> None:

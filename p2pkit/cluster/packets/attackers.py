@@ -20,7 +20,6 @@ from p2pkit.cluster.backends.carrier import NodeKind
 from p2pkit.cluster.control.members import NodeRecord
 from p2pkit.cluster.control.run import ClusterRun
 from p2pkit.cluster.options import Options, require_int
-from p2pkit.cluster.packets.capture import cluster_filter
 from p2pkit.cluster.packets.injected import follow_packets
 from p2pkit.core import (
     Address,
@@ -278,7 +277,12 @@ def workbench(run: ClusterRun, network: str, open_socket: OpenSocket) -> Workben
             "or make the cluster without launcher="
         )
         raise ClusterError(reason)
-    program = None if network == "private" else cluster_filter(run, run.targets)[1]
+    if network == "private":
+        program = None
+    elif run.addresses.kind == "own":
+        program = ring.network_filter(run.addresses.network)
+    else:
+        program = ring.port_filter(port for _, port in run.targets)
     bench: Workbench = import_layers("workbench").Workbench(
         open_socket,
         run.targets,

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import logging
 import os
 import shutil
 import socket
 import tempfile
 import weakref
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Mapping
 from concurrent.futures import Future
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -39,6 +38,7 @@ from p2pkit.observe.capture.packets import (
     require_free_path,
     reserved,
     save_and_report,
+    spare_old_file,
 )
 from p2pkit.observe.capture.recording import Recording, Report
 from p2pkit.observe.capture.tap import TapReport
@@ -96,9 +96,8 @@ class Capture:
         with reserved(self.packets, overwrite=self._overwrite):
             self.packets.protocol = self._run.wire_class
             self._run.captured = weakref.ref(self.packets)
+            self._spec.path = spare_old_file(self.packets)
             self._spec.set_clock()
-            self._first_nodes = self._spec.nodes
-            self._first_departed = self._accounting.departed()
             with os_errors_as(CaptureError, f"{self.packets.path} cannot be written"):
                 self._source = open_source(self._spec, self._source_name)
             run = self._run
@@ -118,39 +117,23 @@ class Capture:
             nodes = accounting.departed() | self._spec.nodes
             report = source.finish(accounting.names(nodes))
         balance = accounting.balance(report)
-        if gap := self._describe_filter_gap():
-            logging.getLogger("p2pkit").warning(gap)
-            trouble = "; ".join(filter(None, (balance.trouble, gap)))
+        if step := self._describe_clock_step():
+            trouble = "; ".join(filter(None, (balance.trouble, step)))
             balance = replace(balance, trouble=trouble)
-        self._warn_of_clock_step()
         save_and_report(self.packets, self._metadata(balance), self._is_quiet)
-        is_complete = balance.closes and not balance.lost and not gap
+        is_complete = balance.closes and not balance.lost and not step
         if self._strict and error is None and not is_complete:
             reason = f"packets were lost, or are not accounted for: {balance}"
             raise CaptureError(reason)
 
-    def _warn_of_clock_step(self) -> None:
+    def _describe_clock_step(self) -> str:
         step_s = wall_offset_s(self._run.carrier.now) - self._spec.epoch_s
-        if abs(step_s) > MAX_CLOCK_STEP_S and not isinstance(self._source, TapSource):
-            logging.getLogger("p2pkit").warning(
-                "the system's clock stepped by %+.0f s during the capture, as it does "
-                "after sleep, and the times of later packets are off by that much: "
-                'capture again, or use source="tap"',
-                step_s,
-            )
-
-    def _describe_filter_gap(self) -> str:
-        """Return a message if nodes arrived on ports that the kernel's filter lacks."""
-        if not self._source.filter or self._run.addresses.kind == "own":
-            return ""
-        departed = self._accounting.departed().keys() - self._first_departed.keys()
-        late = (departed | self._spec.nodes.keys()) - self._first_nodes.keys()
-        if not late:
+        if abs(step_s) <= MAX_CLOCK_STEP_S or isinstance(self._source, TapSource):
             return ""
         return (
-            f"the capture is incomplete: its filter lacks the ports of {len(late)} "
-            'nodes that arrived after it began; use capture(source="tap"), or a '
-            'cluster with addresses="own"'
+            f"the system's clock stepped by {step_s:+.0f} s during the capture, as it "
+            "does after sleep, and the times of later packets are off by that much: "
+            'capture again, or use source="tap"'
         )
 
     def _metadata(self, balance: Balance) -> Note:
@@ -375,7 +358,7 @@ class RingSource(Source):
                 self.why = "the cluster has a private network"
             else:
                 self.why = "this user may capture the host's loopback"
-                self.filter, program = cluster_filter(wanted.run, wanted.nodes)
+                self.filter, program = cluster_filter(wanted.run)
                 ring.attach(sock, program)
             wanted.begin_file(self.interface, self.filter)
             self._recording = Recording(
@@ -395,12 +378,11 @@ class DumpcapSource(Source):
         with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
             self.link = ring.interface_at(probe, self.interface)
         self.why = "dumpcap may capture the host's loopback"
-        self.filter, _ = cluster_filter(wanted.run, wanted.nodes)
+        self.filter, _ = cluster_filter(wanted.run)
         wanted.begin_file(self.interface, self.filter)
         (_, port), *_ = wanted.nodes
-        addresses = wanted.run.addresses
-        net = addresses.network.rsplit(".", 2)[0]
-        free = f"{net}.255.253" if addresses.kind == "own" else "127.0.0.2"
+        net = wanted.run.addresses.network.rsplit(".", 2)[0]
+        free = f"{net}.255.253"
         self._recording = DumpcapRecording(
             wanted.path, self.filter, (free, port), wanted.limit_bytes
         )
@@ -528,6 +510,10 @@ def open_source(wanted: CaptureSpec, name: str) -> Source:
         expected = f"source is one of auto, {', '.join(SOURCES)}"
         validate(name in SOURCES, expected, name, CaptureError)
         return SOURCES[name](wanted)
+    if wanted.run.addresses.kind != "own" and wanted.network != "private":
+        tap = TapSource(wanted)
+        tap.why = "the nodes share their address with other programs"
+        return tap
     refusals = []
     for make in SOURCES.values():
         try:
@@ -541,13 +527,17 @@ def open_source(wanted: CaptureSpec, name: str) -> Source:
     raise CaptureError(reason)
 
 
-def cluster_filter(
-    run: ClusterRun, nodes: Iterable[Address]
-) -> tuple[str, ring.Program]:
-    """Return a filter for these nodes' packets, in libpcap syntax and as BPF."""
+def cluster_filter(run: ClusterRun) -> tuple[str, ring.Program]:
+    """Return a filter for the nodes' packets, in libpcap syntax and as BPF.
+
+    Raises `CaptureError` if there is none: ports come and go with nodes and streams.
+    """
     addresses = run.addresses
-    if addresses.kind == "own":
-        return f"net {addresses.network}", ring.network_filter(addresses.network)
-    ports = [port for _, port in nodes]
-    ranges = (f"portrange {low}-{high}" for low, high in ring.port_ranges(ports))
-    return f"(udp or tcp) and ({' or '.join(ranges)})", ring.port_filter(ports)
+    if addresses.kind != "own":
+        reason = (
+            "on a shared address, no filter tells the nodes' packets from those of "
+            'other programs: use source="tap", or a cluster with addresses="own" or '
+            'network="private"'
+        )
+        raise CaptureError(reason)
+    return f"net {addresses.network}", ring.network_filter(addresses.network)

@@ -7,10 +7,11 @@ other. A msgspec struct needs its field names at creation, but not yet their typ
 
 import dataclasses
 import enum
+import threading
 import typing
 import uuid
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from types import new_class
 from typing import Any
 from weakref import WeakKeyDictionary, WeakSet, WeakValueDictionary
@@ -42,7 +43,7 @@ _unfilled: WeakSet[type] = WeakSet()
 
 
 def reduce_received(kind: type) -> ReduceTuple:
-    """Refer to a class that the other process has sent, and so already has."""
+    """Refer to a class that the other process already has."""
     return _class_by_token, (_tokens[kind],)
 
 
@@ -129,6 +130,29 @@ def _make_struct(
     return kind
 
 
+class _Loading(threading.local):
+    hooks: list[tuple[type, str, Any]] | None = None
+
+
+_loading = _Loading()
+
+
+@contextmanager
+def without_hooks() -> Iterator[None]:
+    """Hold back the received methods that run when a class is made, during a load.
+
+    They ran in the sender, and their effects, such as a registry, are in the pickle.
+    """
+    outer = _loading.hooks
+    hooks = _loading.hooks = []
+    try:
+        yield
+    finally:
+        _loading.hooks = outer
+        for kind, name, hook in hooks:
+            setattr(kind, name, hook)
+
+
 def _class_by_token(token: str) -> type:
     return _classes[token]
 
@@ -151,6 +175,10 @@ def _fill_class(kind: Any, state: ReduceTuple) -> None:
     if kind in _unfilled:
         _unfilled.discard(kind)
         fill, attributes, members = state
+        hooks = ("__new__", "__init__") if issubclass(kind, type) else ()
+        for name in "__init_subclass__", *hooks:
+            if name in attributes and _loading.hooks is not None:
+                _loading.hooks.append((kind, name, attributes.pop(name)))
         fill(kind, (attributes, {}))
         for name, values in members.items():
             vars(kind[name]).update(values)

@@ -12,6 +12,7 @@ import threading
 from collections import deque
 from collections.abc import Callable, Sequence
 from concurrent.futures import Future
+from contextlib import ExitStack
 from pathlib import Path
 from typing import IO, Any, Literal, NamedTuple, Protocol, TypeVar
 
@@ -106,27 +107,31 @@ class ForkLauncher:
     @undebugged_children()
     def open(self, handover: HostStartup, log: Path) -> Future[None]:
         """Start the supervisor, which then prepares in the background."""
-        control, theirs = socket.socketpair()
-        life_line, self._liveness_fd = os.pipe()
-        self._supervisor = SupervisorClient(control)
-        with theirs, log.open("ab") as output:
-            self._process = subprocess.Popen(
-                command("p2pkit.cluster.backends.supervisor"),
-                stdin=theirs.fileno(),
-                stdout=output,
-                stderr=output,
-                pass_fds=[life_line],
-                start_new_session=True,
-            )
-        os.close(life_line)
-        order = {
-            "do": "prepare",
-            "handover": msgspec.to_builtins(handover),
-            "life_line": life_line,
-            "folder": str(log.parent),
-            "network": self.network,
-        }
-        return self._supervisor.request(order, _check_prepared)
+        with ExitStack() as undo:
+            control, theirs = socket.socketpair()
+            undo.callback(control.close)  # which ends a supervisor that has started
+            life_line, self._liveness_fd = os.pipe()
+            undo.callback(os.close, self._liveness_fd)
+            self._supervisor = SupervisorClient(control)
+            with theirs, open(life_line, "rb"), log.open("ab") as output:
+                self._process = subprocess.Popen(
+                    command("p2pkit.cluster.backends.supervisor"),
+                    stdin=theirs.fileno(),
+                    stdout=output,
+                    stderr=output,
+                    pass_fds=[life_line],
+                    start_new_session=True,
+                )
+            order = {
+                "do": "prepare",
+                "handover": msgspec.to_builtins(handover),
+                "life_line": life_line,
+                "folder": str(log.parent),
+                "network": self.network,
+            }
+            prepared = self._supervisor.request(order, _check_prepared)
+            undo.pop_all()
+        return prepared
 
     def launch(self, hosts: Sequence[tuple[int, int]]) -> None:
         self._supervisor.send({"do": "launch", "hosts": list(hosts)})

@@ -1,287 +1,198 @@
-"""The user's own modules: other processes must run the version that is loaded here.
+"""The user's own modules, which other processes get as they are in memory.
 
-A module whose file is older than this interpreter is sent as source and imported from
-that, so later edits and changes of directory do not matter. A newer file may differ
-from what was imported, so its classes and functions are pickled by value, like those of
-a notebook cell.
-
-Constants that were assigned into such a module are sent too, but a list or dict that
-was changed in place may arrive as the file defines it. A built-in protocol is the
-installed file, plus the functions that a cell has assigned to it.
+The receiver never imports their files. It makes an empty module of each name, and gets
+the variables that the code in the pickle names, by value.
 """
 
 from __future__ import annotations
 
-import ast
 import dis
-import importlib.util
 import linecache
 import os
+import pickle
 import sys
-import time
+import uuid
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from functools import cache, lru_cache
-from importlib.abc import Loader, MetaPathFinder
+from importlib import import_module
 from importlib.machinery import ModuleSpec, PathFinder
 from pathlib import Path
-from types import FunctionType, ModuleType
-from typing import Any, NamedTuple
+from types import CodeType, FunctionType, ModuleType
+from typing import Any, NoReturn
 
 from p2pkit.core.task_methods import nested_code
-from p2pkit.observe._library_objects import is_installed_file
+from p2pkit.observe._library_objects import is_installed_file, variables_of
+
+_process_id = uuid.uuid4().hex
+_copies: dict[str, ModuleType] = {}
 
 
-class Source(NamedTuple):
-    """The text of a module and where it came from."""
-
-    file: str
-    text: str
-    folders: list[str] | None  # the `__path__` of a package
-
-
-class ModulePolicy:
-    """Decides once per module whether to send it as source or pickle it by value."""
-
-    def __init__(self, prefers_value: bool = False) -> None:
-        self._prefers_value = prefers_value
-        self._by_value: dict[str, bool] = {}
-        self._sources: dict[str, dict[str, Source]] = {}
-
-    def is_by_value(self, name: str) -> bool:
-        """Return whether importing the module elsewhere could give different code."""
-        if name not in self._by_value:
-            self._by_value[name] = name == "__main__" or (
-                is_user_module(name)
-                and (
-                    self._prefers_value
-                    or not _is_findable(name)
-                    or any(map(is_newer, self.sources(name) or [name]))
-                )
-            )
-        return self._by_value[name]
-
-    def prefer_source(self) -> bool:
-        """Send modules as source, not pickled by value; return whether any changed."""
-        by_value = (name for name, is_by_value in self._by_value.items() if is_by_value)
-        names = [name for name in by_value if name != "__main__" and self.sources(name)]
-        for name in names:
-            self._by_value |= dict.fromkeys(self.sources(name), False)
-        return bool(names)
-
-    def sources(self, name: str) -> dict[str, Source]:
-        """Return the source of a module and of the user's modules that it imports."""
-        if name not in self._sources:
-            sources: dict[str, Source] = {}
-            todo = [name]
-            while todo:
-                module_name = todo.pop()
-                if module_name not in sources and is_user_module(module_name):
-                    sources[module_name] = source = _read(sys.modules[module_name])
-                    package = sys.modules[module_name].__package__ or ""
-                    todo += [
-                        module_name.rpartition(".")[0],
-                        *_imports(source.text, package),
-                    ]
-            self._sources[name] = sources if sources and sources[name].text else {}
-        return self._sources[name]
+def process_id() -> str:
+    """Return what tells this interpreter from the others."""
+    return _process_id
 
 
 def is_user_module(name: str) -> bool:
     """Return whether a module is loaded and is the user's: Python, not installed."""
-    module = sys.modules.get(name)
-    if name == "__main__" or not isinstance(module, ModuleType):
+    variables = variables_of(name)
+    if name == "__main__" or not variables:
         return False
-    file = vars(module).get("__file__")
-    if file is None:  # made in memory, unless it is built in or part of a library
-        return module.__spec__ is None and not _is_findable(name)
-    return file.endswith(".py") and not is_installed_file(file)
-
-
-def user_variables() -> dict[int, tuple[str, str]]:
-    """Return the module and name of each variable in the user's files, by its id.
-
-    The first module that has an object is the one that made it.
-    """
-    places: dict[int, tuple[str, str]] = {}
-    for name, module in list(sys.modules.items()):
-        if type(module) is not ModuleType or module.__spec__ is None:
-            continue
-        if module.__name__ == name and is_user_module(name):
-            for variable, value in list(vars(module).items()):
-                places.setdefault(id(value), (name, variable))
-    return places
-
-
-def is_newer(name: str) -> bool:
-    """Return whether a module's file changed or vanished since Python started."""
-    module = sys.modules[name]
-    try:
-        status = os.stat(vars(module).get("__file__") or "")
-    except OSError:
-        return True
-    changed_s = max(status.st_mtime, status.st_ctime)
-    return module.__spec__ is None or changed_s >= _process_start_s()
-
-
-def is_stale(name: str) -> bool:
-    """Return whether a module has loaded functions that its file does not contain."""
-    if not is_newer(name):
-        return False
-    file, text, _ = _read(sys.modules[name])
-    try:
-        on_disk = set(nested_code(compile(text, file, "exec", dont_inherit=True)))
-    except SyntaxError:
-        return True
-    return any(
-        value.__code__.co_filename == file and value.__code__ not in on_disk
-        for _, _, value in _attributes(name)
-        if isinstance(value, FunctionType)
-    )
-
-
-@cache
-def _process_start_s() -> float:
-    """Return when this process started; 0 if unknown, which makes every file newer."""
-    if sys.platform == "linux":
-        with suppress(OSError):
-            fields = Path("/proc/self/stat").read_bytes().rpartition(b")")[2].split()
-            after_boot_s = int(fields[19]) / os.sysconf("SC_CLK_TCK")
-            return time.time() - time.clock_gettime(time.CLOCK_BOOTTIME) + after_boot_s
-    return 0.0
+    if file := variables.get("__file__"):
+        return str(file).endswith(".py") and not is_installed_file(file)
+    if folders := list(variables.get("__path__", ())):  # without an ``__init__.py``
+        return not any(is_installed_file(folder + os.sep) for folder in folders)
+    # Made in memory, unless it is built in or part of a library
+    return name in _copies or (not variables.get("__spec__") and not _is_findable(name))
 
 
 def _is_findable(name: str) -> bool:
     top = name.partition(".")[0]
-    return any(finder.find_spec(top, None) for finder in sys.meta_path)
-
-
-def _read(module: ModuleType) -> Source:
-    file = vars(module).get("__file__") or ""
-    folders = vars(module).get("__path__")
-    try:
-        text = importlib.util.decode_source(Path(file).read_bytes()) + "\n"
-    except (OSError, SyntaxError, UnicodeError):
-        text = ""  # deleted or damaged since the import: `is_newer` reports that
-    return Source(file, text, None if folders is None else list(folders))
-
-
-@lru_cache(maxsize=256)
-def _imports(text: str, package: str) -> list[str]:
-    """Return every name in a source's import statements that may be a module."""
-    names = []
-    with suppress(SyntaxError):  # in the middle of an edit: `is_newer` reports that
-        for node in ast.walk(ast.parse(text)):
-            if isinstance(node, ast.Import):
-                names += [alias.name for alias in node.names]
-            elif isinstance(node, ast.ImportFrom):
-                items = [alias.name for alias in node.names]
-                names += _absolute_names(package, node.level, items, node.module)
-    return names
+    finders = (finder for finder in sys.meta_path if finder is not _guard)
+    return any(finder.find_spec(top, None) for finder in finders)
 
 
 def imported_by(function: FunctionType) -> list[str]:
-    """Return the user's modules that a function imports when it runs."""
+    """Return the names of the modules that a function may import when it runs."""
     package = function.__globals__.get("__package__") or ""
-    names = set()
-    for code in nested_code(function.__code__):
+    return sorted(_imports(function.__code__, package))
+
+
+def named_by(function: FunctionType) -> list[str]:
+    """Return the user's modules whose names begin with a text in a function."""
+    constants = (x for code in nested_code(function.__code__) for x in code.co_consts)
+    texts = tuple(text for text in constants if isinstance(text, str) and text)
+    names = (name for name in list(sys.modules) if name.startswith(texts))
+    return list(filter(is_user_module, names))
+
+
+def imported_by_files(names: Sequence[str]) -> set[str]:
+    """Return what those of these modules import that are the user's, and not loaded."""
+    seen = set(names)
+    todo = list(names)
+    imported = set[str]()
+    while todo:
+        name = todo.pop()
+        spec = None if name in sys.modules else _find_file(name)
+        file = spec and spec.origin
+        if spec and file and file.endswith(".py") and not is_installed_file(file):
+            with suppress(OSError, SyntaxError):  # the import reports that
+                code = compile(Path(file).read_bytes(), file, "exec", dont_inherit=True)
+                imported |= _imports(code, spec.parent or "")
+            todo += imported - seen
+            seen |= imported
+    return imported
+
+
+def _find_file(name: str) -> ModuleSpec | None:
+    """Find a module without importing its package."""
+    parent = name.rpartition(".")[0]
+    if not parent:
+        return PathFinder.find_spec(name)
+    spec = _find_file(parent)
+    folders = spec and spec.submodule_search_locations
+    with suppress(KeyError):  # a folder without ``__init__.py`` needs a loaded parent
+        return PathFinder.find_spec(name, list(folders)) if folders else None
+    return None
+
+
+def _imports(outer: CodeType, package: str) -> set[str]:
+    names = set[str]()
+    for code in nested_code(outer):
         if dis.opmap["IMPORT_NAME"] not in code.co_code[::2]:
             continue
         steps = [x for x in dis.get_instructions(code) if x.opname != "EXTENDED_ARG"]
         for level, items, step in zip(steps, steps[1:], steps[2:], strict=False):
             if step.opname == "IMPORT_NAME":
-                names |= {
-                    *_absolute_names(package, level.argval, items.argval, step.argval)
-                }
-                if not items.argval:  # ``import a.b`` binds ``a``
-                    names.add(step.argval.partition(".")[0])
-    return sorted(filter(is_user_module, names))
+                names.update(
+                    _absolute(package, level.argval, items.argval, step.argval)
+                )
+    return names
 
 
-def _absolute_names(
-    package: str, level: int, items: Sequence[str] | None, module: str | None
-) -> list[str]:
-    """Return the absolute names in ``from module import items``."""
+def _absolute(
+    package: str, level: int, items: Sequence[str] | None, module: str
+) -> Iterator[str]:
+    """Yield the absolute names in ``from module import items``."""
     above = package.rsplit(".", level - 1)[0] if level else None
     base = ".".join(filter(None, [above, module]))
-    return [base, *(f"{base}.{name}" for name in items or ())]
-
-
-# Assignments from a cell, such as ``mine.FANOUT = 5``, which no import repeats.
-
-Assignment = tuple[str, str, str, Any]
-"""Module, class (empty for a global), attribute and value."""
-
-
-def assignments(name: str) -> list[Assignment]:
-    """Return module attributes to resend: cell-defined functions, user constants."""
-    own = is_user_module(name)
-    return [
-        (name, owner, key, value)
-        for owner, key, value in _attributes(name)
-        if (own and not key.startswith("_") and _is_constant(value))
-        or (isinstance(value, FunctionType) and value.__module__ == "__main__")
-    ]
-
-
-def assign(changes: list[Assignment]) -> None:
-    """Apply another process's module and class attribute assignments here."""
-    for name, owner, key, value in changes:
-        module = importlib.import_module(name)
-        target = getattr(module, owner, None) if owner else module
-        if target is not None and repr(vars(target).get(key)) != repr(value):
-            setattr(target, key, value)
-
-
-def _attributes(name: str) -> Iterator[tuple[str, str, Any]]:
-    for key, value in list(vars(sys.modules[name]).items()):
-        yield "", key, value
-        if isinstance(value, type) and value.__module__ == name:
-            yield from ((key, *item) for item in list(vars(value).items()))
-
-
-def _is_constant(value: Any) -> bool:
-    if type(value) is tuple:
-        return all(map(_is_constant, value))
-    return value is None or type(value) in (bool, int, float, str, bytes)
+    yield base
+    yield from (f"{base}.{name}" for name in items or ())
+    if not items:  # ``import a.b`` binds ``a``
+        yield base.partition(".")[0]
 
 
 # The receiving side.
 
 
-class SourceImporter(MetaPathFinder, Loader):
-    """Imports modules from the sources that were received, in preference to files."""
+def module_copy(
+    sender: str, name: str, header: dict[str, Any], parent: ModuleType | None
+) -> ModuleType:
+    """Return this process's copy of a module, which imports find from now on."""
+    is_own = sender == _process_id  # then the original must stay as it is
+    if name in _copies and not is_own:
+        return _copies[name]
+    module = ModuleType(name)
+    vars(module).update(header)
+    package, _, last = name.rpartition(".")
+    if not is_own:
+        module.__spec__ = ModuleSpec(name, None, origin=header.get("__file__"))
+        module.__spec__.submodule_search_locations = header.get("__path__")
+        sys.modules[name] = _copies[name] = module
+        parent = parent or (import_module(package) if package else None)
+    if parent is not None:
+        setattr(parent, last, module)
+    return module
+
+
+def set_variables(module: ModuleType, variables: dict[str, Any]) -> None:
+    """Add variables to the copy of a module."""
+    vars(module).update(variables)
+
+
+class _FileGuard:
+    """An import hook that refuses the files of modules that the sender has loaded."""
 
     def __init__(self) -> None:
-        self._sources: dict[str, Source] = {}
+        self.names: set[str] = set()
 
-    def add(self, sources: dict[str, Source]) -> None:
-        """Serve these modules from now on."""
-        self._sources = sources | self._sources
-        if sources and self not in sys.meta_path:
-            sys.meta_path.insert(0, self)
-
-    def find_spec(
-        self, name: str, path: Sequence[str] | None, target: ModuleType | None = None
-    ) -> ModuleSpec | None:
-        if name not in self._sources:
-            return None
-        file, _, folders = self._sources[name]
-        spec = ModuleSpec(name, self, origin=file)
-        spec.has_location = True
-        if folders is not None:  # another machine may have the package elsewhere
-            local = PathFinder.find_spec(name, path)
-            more = (local and local.submodule_search_locations) or []
-            spec.submodule_search_locations = list(dict.fromkeys([*folders, *more]))
-        return spec
-
-    def exec_module(self, module: ModuleType) -> None:
-        file, text, _ = self._sources[module.__name__]
-        cache_source_lines({file: text.splitlines(keepends=True)})
-        exec(compile(text, file, "exec", dont_inherit=True), vars(module))
+    def find_spec(self, name: str, *_: object) -> None:
+        """Raise `ImportError` for one of `names`; leave others to the next finder."""
+        if name in self.names:
+            reason = (
+                f"the module {name} was not sent to this process, since no code names "
+                f"it: write import {name} in the function that uses it"
+            )
+            raise ImportError(reason)
 
 
-IMPORTER = SourceImporter()
+_guard = _FileGuard()
+
+
+def refuse_files(names: list[str]) -> None:
+    """Refuse to import these modules: their files may differ from the sender's copy."""
+    _guard.names.update(names)
+    if _guard not in sys.meta_path:
+        sys.meta_path.insert(0, _guard)
+
+
+class NotCopied:
+    """Stands for a variable that cannot be pickled, and that code may not need."""
+
+    def __init__(self, reason: str) -> None:
+        self._reason = reason
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return NotCopied, (self._reason,)
+
+    def _refuse(self, *_: object, **__: object) -> NoReturn:
+        raise pickle.PicklingError(self._reason)
+
+    __call__ = __bool__ = __iter__ = __getitem__ = __enter__ = __exit__ = _refuse
+
+    def __getattr__(self, name: str) -> NoReturn:
+        if name.startswith("_"):
+            raise AttributeError(name)
+        self._refuse()
 
 
 def cache_source_lines(lines: dict[str, list[str]]) -> None:

@@ -1,10 +1,10 @@
 """Pickle values together with the code that another process needs to load them.
 
-Builds on cloudpickle. `modules` decides what goes by value, `classes` rebuilds classes.
-An object that an installed module holds goes by its name there. So does a sentinel or a
-renamed class in a module that is sent as source.
+Builds on cloudpickle. The user's code goes by value: `modules` copies modules,
+`classes` rebuilds classes, and `patches` repeats assignments into libraries. An object
+that an installed module holds goes by its name there.
 
-A function takes along only the globals that its code names, so ``eval`` and
+A function of a cell takes along only the globals that its code names, so ``eval`` and
 ``globals()`` do not find the others.
 """
 
@@ -20,18 +20,15 @@ import pkgutil
 import sys
 import threading
 import typing
-import uuid
-import warnings
+from collections import defaultdict
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
-from enum import Enum
 from types import CodeType, FunctionType, ModuleType
 from typing import Any
 
 import cloudpickle  # type: ignore[import-untyped]  # ships no types
 
-from p2pkit.cluster.processes import classes, modules
-from p2pkit.cluster.processes.modules import ModulePolicy, Source
+from p2pkit.cluster.processes import classes, modules, patches, resources
 from p2pkit.core import Id
 from p2pkit.core._inspect import aliased, get_annotations, substituted
 from p2pkit.core.task_methods import nested_code
@@ -42,58 +39,74 @@ from p2pkit.protocols.registry import package_of
 
 unpack = pickle.loads
 
-_PROCESS_ID = uuid.uuid4().hex
 LRU_CACHE_TYPE = type(functools.cache(int))
 _ALIAS_TYPE: Any = getattr(typing, "TypeAliasType", typing.NewType)  # since Python 3.12
 _WRAPPER_TYPES = LRU_CACHE_TYPE, typing.NewType, _ALIAS_TYPE
-SKIPPED_GLOBALS = ("__builtins__", "__spec__", "__loader__")
+_CODE_TYPES = type, FunctionType, ModuleType, *_WRAPPER_TYPES
+SKIPPED_GLOBALS = ("__builtins__", "__spec__", "__loader__", "__path__")
 _GLOBAL_GENERATORS = {"random": "_inst", "numpy.random.mtrand": "_rand"}
 _GENERATOR_TYPES = {"random": "Random", "numpy.random": "BitGenerator"}
 _SCALAR_TYPES = ATOMIC_TYPES | {Id}
 _registry_lock = threading.RLock()
 
+MAX_NESTED_FUNCTIONS = 60
+"""After this many functions, the code that a module's function calls is pickled later,
+not inside it, since pickle's recursion is limited."""
+
+_LOOKUPS = frozenset({
+    "getattr", "hasattr", "attrgetter", "methodcaller", "getmembers", "vars", "dir",
+    "__dict__",
+})  # fmt: skip
+"""Code with one of these names may read any variable of a module that it refers to."""
+
+_SCOPE_LOOKUPS = frozenset({"globals", "eval", "exec", "get_type_hints", "modules"})
+"""Code with one of these may read any variable of its own module, or of a class's."""
+
+_IMPORTS = frozenset({"import_module", "__import__"})
+"""Code with one of these imports modules by their names."""
+
 
 class Packer:
     """Pickles values for one group of processes, such as the hosts of a cluster.
 
-    With `by_value`, the user's modules are sent as they are in memory, if possible.
+    They get the patches of the libraries that the first value uses. Processes that run
+    whole programs are `for_workers`: they also get the user's code in any other
+    library, and the constants of all of p2pkit.
     """
 
-    def __init__(self, *, by_value: bool = False) -> None:
-        self._modules = ModulePolicy(by_value)
-        self._shared: set[str] = set()  # modules that every receiver has
+    def __init__(self, *, for_workers: bool = False) -> None:
+        self.for_workers = for_workers
+        self.is_set_up = False
+        self.is_thorough = False  # whether to try each optional variable with its code
+        # What every receiver has: classes, and variables by module and name
+        self.classes: set[type] = set()
+        self.variables: set[tuple[str, str]] = set()
         self._sent: set[type] = set()  # kept alive, because replies refer to them
-        self.has_copied_generator = False
 
     def pack(self, value: Any, *, first: bool = False) -> bytes:
         """Return a pickle of `value` for `unpack`.
 
-        `first`: every receiver loads this pickle before any other, so later ones omit
-        its modules. Raises `pickle.PicklingError`, or what the value's own code raises.
+        `first`: the value is code and settings. Every receiver loads the earliest such
+        pickle before any other, so later ones omit its content. Raises
+        `pickle.PicklingError`, or what the value's own code raises.
         """
         if _is_plain(value):
             return pickle.dumps(value)
-        pickler = Pickler(self._modules, self._shared, is_setup=first)
+        pickler = Pickler(self, is_setup=first)
         try:
             data = pickler.pack(value)
         except Exception as error:
-            # A module may hold a lock or a file, which an import creates again.
-            if first and self._modules.prefer_source():
-                return self.pack(value, first=True)
-            if culprit := pickler.unpicklable_global():
+            if pickler.is_optional and not self.is_thorough:
+                self.is_thorough = True
+                return self.pack(value, first=first)
+            if culprit := pickler.culprit():
                 raise pickle.PicklingError(culprit) from error
             raise
-        self._sent |= pickler.classes
-        self.has_copied_generator |= pickler.has_copied_generator
-        if first:
-            self._shared |= pickler.imported
-            for name in sorted(filter(modules.is_stale, pickler.imported)):
-                reason = (
-                    f"{sys.modules[name].__file__} was edited after it was imported, "
-                    "so other processes run different code than this one; reload the "
-                    "module or restart the kernel"
-                )
-                warnings.warn(reason, stacklevel=2)
+        self._sent |= pickler.classes | pickler.spare_classes
+        if first and not self.is_set_up:
+            self.is_set_up = True
+            self.classes = pickler.classes
+            self.variables = pickler.variables
         return data
 
 
@@ -110,7 +123,7 @@ def pack_for_parent(value: Any) -> bytes:
         # It fails for a lambda or a local class, which must go by value.
         with suppress(pickle.PicklingError, AttributeError, TypeError):
             return pickled(value)
-    return Pickler(None, set()).pack(value)
+    return Pickler(None).pack(value)
 
 
 def _is_plain(value: Any, depth: int = 3) -> bool:
@@ -151,63 +164,154 @@ class _Copy:
 
 
 class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
-    """Pickles one value. Without `policy` it is a reply, which carries no modules.
+    """Pickles one value. Without `packer` it is a reply, which carries no modules.
 
     With `is_setup` the value is code and settings, which all nodes of a process share.
     """
 
-    def __init__(
-        self, policy: ModulePolicy | None, shared: set[str], *, is_setup: bool = False
-    ) -> None:
+    def __init__(self, packer: Packer | None, *, is_setup: bool = False) -> None:
         self._file = io.BytesIO()
         super().__init__(self._file)
-        self._policy = policy
-        self._shared = shared
+        self._packer = packer
         self._is_setup = is_setup
         self._ordinary_types: set[type] = set()  # their instances need no reducer
         self._copying: tuple[int, ...] = ()  # the libraries' objects that this is in
         self._copies: dict[int, _Copy] = {}  # one each, so that a cycle ends
         self._globals: set[tuple[int, str]] = set()  # of functions, by namespace
         self.classes: set[type] = set()  # pickled by value
-        self.imported: set[str] = set()  # the user's modules and protocols, by name
-        self.has_copied_generator = False
+        self.spare_classes: set[type] = set()  # in copies that may never be loaded
+        self.variables: set[tuple[str, str]] = set()  # of the user's modules
         self._functions: list[FunctionType] = []  # pickled by value
         self._names: set[str] = set()  # the globals and attributes that those use
-        self._packages: list[ModuleType] = []
-        self._module_stubs: dict[str, Call] = {}
-        self._sources: dict[str, Source] = {}
+        self._generators: list[Any] = []  # random generators that were copied
+        self._packages: list[ModuleType] = []  # libraries that the value refers to
+        self._homes: set[str] = set()  # libraries whose code it uses
+        self._patches: list[patches.Patch] = []
+        # The user's modules, by name: their copies, the variables that code needs,
+        # those that code refers to as objects, and those of which it may read anything
+        self._module_copies: dict[str, Call] = {}
+        self._needed: defaultdict[str, set[str]] = defaultdict(set)
+        self._referred: set[str] = set()
+        self._whole: set[str] = set()
+        self._max_nested = MAX_NESTED_FUNCTIONS
+        self._left_out: set[int] = set()  # ids of the values that `NotCopied` replaces
+        self.is_optional = False  # whether code may not need what is being pickled
         self._lines: dict[str, list[str]] = {}
         self._pending: list[Any] = []  # to be loaded after the value
 
     def pack(self, value: Any) -> bytes:
         """Return the pickle of a value and its dependencies."""
-        self.dump(value)
-        while self._pending:
-            self.dump(self._pending.pop())
+        self._pending.append(value)
+        self._dump_pending()
+        constants = b""
+        if self._is_setup and self._packer and not self._packer.is_set_up:
+            constants = self._dump_patches(self._packer.for_workers)
+        if self._is_setup and self._generators:
+            self.dump(functools.partial(_note_generators, list(self._generators)))
+        self.is_optional = True
+        self._dump_pending()
+        if self._names & _IMPORTS and self._packer:
+            loaded = filter(modules.is_user_module, list(sys.modules))
+            self.dump(functools.partial(modules.refuse_files, list(loaded)))
+        if self._module_copies:  # one may be imported, though it needs no variable
+            self.dump(list(self._module_copies.values()))
         wanted = [
             name for package in self._packages for name in self._submodules(package)
         ]
         data = self._file.getvalue()
-        if not (self.imported or self._functions or self._module_stubs):
+        if not (self._is_setup or self._functions or self._module_copies):
             return data
-        load = Call(_load, _PROCESS_ID, self._sources, self._lines, wanted, data)
-        return pickle.dumps(load)
+        parts = self._lines, constants, wanted, data
+        return pickle.dumps(Call(_load, modules.process_id(), self._is_setup, *parts))
 
-    def unpicklable_global(self) -> str:
-        """Name the global variable that cannot be pickled, if one is the cause."""
-        for function in reversed(self._functions):
-            for name in sorted(names_in(function) & function.__globals__.keys()):
-                value = function.__globals__[name]
-                if isinstance(value, (type, FunctionType, ModuleType, LRU_CACHE_TYPE)):
-                    continue
-                try:
-                    Pickler(self._policy, self._shared).dump(value)
-                except Exception as error:  # noqa: BLE001  # pickling may raise anything
-                    return (
-                        f"{function.__qualname__} uses the global variable {name!r}, a "
-                        f"{type(value).__name__} that cannot be pickled ({error})"
-                    )
-        return ""
+    def _dump_pending(self) -> None:
+        """Pickle what is pending, and the variables of modules that it needs."""
+        while self._pending or self._queue_variables():
+            self._max_nested = len(self._functions) + MAX_NESTED_FUNCTIONS
+            self.dump(self._pending.pop())
+
+    def _queue_variables(self) -> bool:
+        """Queue the variables that are still missing; return whether there are any."""
+        if self._names & _SCOPE_LOOKUPS:
+            self._whole.update(name for name in self._needed if self._needed[name])
+        if self._names & _LOOKUPS:
+            self._whole |= self._referred
+        for name, copy in list(self._module_copies.items()):
+            if variables := self._unsent_variables(name):
+                self._pending.append(Call(modules.set_variables, copy, variables))
+        return bool(self._pending)
+
+    def _unsent_variables(self, module: str) -> dict[str, Any]:
+        scope = vars(sys.modules[module])
+        names = set(self._needed[module])
+        if module in self._referred and self.is_optional:  # code may pass it around
+            names |= self._names & scope.keys() | {"__getattr__", "__doc__"}
+        if module in self._whole and self.is_optional:
+            names.update(scope)
+        names.difference_update(SKIPPED_GLOBALS)
+        return self._take(module, {k: v for k, v in scope.items() if k in names})
+
+    def _take(self, module: str, variables: dict[str, Any]) -> dict[str, Any]:
+        """Return those variables of a module that are not sent yet, to send them."""
+        assert self._packer is not None
+        taken = {}
+        for name, value in variables.items():
+            place = module, name
+            if place in self.variables or place in self._packer.variables:
+                continue
+            self.variables.add(place)
+            problem = self.is_optional and _problem(
+                f"{module}.{name}", value, with_code=self._packer.is_thorough
+            )
+            taken[name] = modules.NotCopied(problem) if problem else value
+            if problem:
+                self._left_out.add(id(value))
+        return taken
+
+    def _dump_patches(self, for_workers: bool) -> bytes:
+        """Pickle the user's code in libraries; return the constants of those in use."""
+        scanned = None if for_workers else self._library_packages(for_workers=False)
+        self._patches = patches.code_patches(patches.libraries(scanned))
+        if self._patches:
+            self._pending.append(functools.partial(patches.assign, self._patches))
+            self._dump_pending()
+        return patches.pack_constants(self._library_packages(for_workers=for_workers))
+
+    def _library_packages(self, *, for_workers: bool) -> set[str]:
+        packages = {name.partition(".")[0] for name in self._homes}
+        if for_workers:
+            return patches.with_dependencies(packages | {"p2pkit"})
+        protocols = filter(None, map(package_of, self._homes))
+        return patches.with_dependencies(packages - {"p2pkit"} | {*protocols})
+
+    def culprit(self) -> str:
+        """Name the variable that cannot be pickled, if one is the cause."""
+        suspects = []
+        for module, owner, key, value in self._patches:
+            name = ".".join(filter(None, [module, owner, key]))
+            suspects.append((f"the patch of {name}", value))
+        for function in self._functions:
+            scope = function.__globals__
+            home = scope.get("__name__")
+            of_module = f" of the module {home}" if home in self._module_copies else ""
+            for name in sorted(names_in(function) & scope.keys()):
+                use = f"{function.__qualname__} uses the global variable {name!r}"
+                suspects.append((use + of_module, scope[name]))
+        for module, name in sorted(self.variables):
+            suspects.append((f"{module}.{name}", vars(sys.modules[module]).get(name)))
+        for kind in self.classes:
+            prefix = f"{kind.__module__}.{kind.__qualname__}"
+            for name, value in vars(kind).items():
+                if not name.startswith(("__", "_abc_")):
+                    suspects.append((f"{prefix}.{name}", value))
+        problems = (
+            _problem(name, value)
+            for name, value in suspects
+            if id(value) not in self._left_out
+        )
+        patched = ", ".join(sorted({module for module, *_ in self._patches}))
+        last = patched and f"a patch of {patched} cannot be pickled"
+        return next(filter(None, problems), last)
 
     def reducer_override(self, value: Any) -> Any:
         """Return how to rebuild `value`, or NotImplemented for default pickling."""
@@ -226,8 +330,8 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
             return typing.ForwardRef, (value.__forward_arg__,)
         if not isinstance(value, (type, FunctionType, *_WRAPPER_TYPES)):
             return self._reduce_instance(value)
-        is_reply = self._policy is None
-        if is_reply and isinstance(value, type) and value in classes.received:
+        known = classes.received if self._packer is None else self._packer.classes
+        if isinstance(value, type) and value in known:
             return classes.reduce_received(value)
         home = getattr(value, "__module__", None) or "__main__"
         by_value = self._by_value(home)
@@ -241,17 +345,19 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
         kind = type(value)
         if name := global_generator(value):
             return pkgutil.resolve_name, (name,)
-        for home, generator in _GENERATOR_TYPES.items():
-            if isinstance(value, getattr(sys.modules.get(home), generator, ())):
-                self.has_copied_generator = True
+        if kind in resources.REDUCERS and (self._is_setup or self._module_copies):
+            return resources.REDUCERS[kind](value)
+        is_generator = any(
+            isinstance(value, getattr(sys.modules.get(home), name, ()))
+            for home, name in _GENERATOR_TYPES.items()
+        )
+        if is_generator:
+            self._generators.append(value)
         reducer = struct_reducer(kind)
-        may_be_marker = self._is_setup and _is_marker_type(kind)
-        if may_be_marker or _library_objects.may_be_held(kind):
+        if _library_objects.may_be_held(kind):
             if by_name := self._reduce_library_object(value):
                 return by_name
-            if may_be_marker and (by_name := self._reduce_user_object(value)):
-                return by_name
-        elif reducer is None:
+        elif reducer is None and not is_generator and kind not in resources.REDUCERS:
             self._ordinary_types.add(kind)
         return reducer(value) if reducer else NotImplemented
 
@@ -268,53 +374,34 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
             return None
         return _library_objects.reduce_by_name(value, self._copy)
 
-    @functools.cached_property
-    def _user_variables(self) -> dict[int, tuple[str, str]]:
-        return modules.user_variables()
-
-    def _reduce_user_object(self, value: Any) -> classes.ReduceTuple | None:
-        """Refer to a sentinel or a class in a module that the receiver imports."""
-        if not (isinstance(value, type) or _library_objects.has_scalar_state(value)):
-            return None
-        place = self._user_variables.get(id(value))
-        if place is None or self._by_value(place[0]):
-            return None
-        return _library_objects.reduce_variable(value, *place, self._copy)
-
     def _copy(self, value: Any) -> bytes | _Copy:
         """Return a copy of a module's object, for a receiver that has another."""
         if not isinstance(value, (type, FunctionType)):
             # In this pickle, so that it still shares its parts with other values
             return self._copies.setdefault(id(value), _Copy(value))
-        pickler = Pickler(self._policy, self._shared)
+        pickler = Pickler(self._packer)
         pickler._copying = *self._copying, id(value)
         data = pickler.pack(value)
-        self.classes |= pickler.classes
+        self.spare_classes |= pickler.classes | pickler.spare_classes
         return data
 
     def _by_value(self, name: str) -> bool:
-        """Return whether a module is pickled by value; if not, queue its source."""
-        if self._policy is None:
-            return name == "__main__"
-        if self._policy.is_by_value(name):
+        """Return whether a module's code is pickled by value."""
+        if name == "__main__" or name in self._module_copies:
             return True
-        if name not in self._shared and name not in self.imported:
-            sources = self._policy.sources(name)
-            self._sources |= sources
-            names = {*sources, *protocol_package(name)} - self._shared - self.imported
-            self.imported |= names
-            if assignments := [
-                assignment
-                for module in sorted(names)
-                for assignment in modules.assignments(module)
-            ]:
-                self._pending.append(Call(modules.assign, assignments))
-        return False
+        if self._packer is None or name in self._homes:
+            return False
+        if not modules.is_user_module(name):
+            self._homes.add(name)
+        return name not in self._homes
 
     def _reduce_definition(self, value: Any, forced: str) -> Any:
         module = sys.modules.get(forced) if forced != "__main__" else None
         if module is not None:
-            self._module_stub(module)
+            self._module_copy(forced)
+            if is_global(value):  # so that the receiver can pickle it by name
+                self._needed[forced].add(value.__qualname__.partition(".")[0])
+        scope = self._scope_of(value)
         with _by_value(module):
             try:
                 reduced = super().reducer_override(value)
@@ -326,13 +413,31 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
         if not forced and (by_name := self._reduce_library_object(value)):
             return by_name
         if isinstance(value, type):
-            is_renamed = self._is_setup and not forced
-            if is_renamed and (by_name := self._reduce_user_object(value)):
-                return by_name
             self.classes.add(value)
             return classes.reduce_class(value, reduced)
         self._note_function(value)
+        if scope:
+            _, slots = reduced[2]
+            used = slots["__globals__"]
+            if len(self._functions) > self._max_nested and value.__name__[:2] != "__":
+                later = {name for name in used if isinstance(used[name], _CODE_TYPES)}
+                self._needed[scope] |= later
+                used = {name: used[name] for name in used if name not in later}
+            slots["__globals__"] = self._take(scope, used)
         return reduced
+
+    def _scope_of(self, value: Any) -> str:
+        """Return the user's module that holds a function's globals, if one does."""
+        if not isinstance(value, FunctionType):
+            return ""
+        name = str(value.__globals__.get("__name__"))
+        is_current = (
+            getattr(sys.modules.get(name), "__dict__", None) is value.__globals__
+        )
+        if name == "__main__" or not is_current or not self._by_value(name):
+            return ""
+        self._module_copy(name)
+        return name
 
     def _note_function(self, function: FunctionType) -> None:
         self._functions.append(function)
@@ -341,11 +446,38 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
         if "display" in names and hasattr(builtins, "display"):  # IPython's
             self._pending.append(Call(_provide_display))
         file = function.__code__.co_filename
-        if file not in self._lines and not os.path.isfile(file):
-            self._lines[file] = linecache.getlines(file)  # a notebook cell's lines
-        self._pending += (sys.modules[name] for name in modules.imported_by(function))
+        if file not in self._lines and (self._is_setup or not os.path.isfile(file)):
+            self._lines[file] = linecache.getlines(file)  # another machine lacks them
+        if self._packer is not None:
+            self._note_modules(function, names)
         if self._is_setup:
             self._share_collections(function, names)
+
+    def _note_modules(self, function: FunctionType, names: set[str]) -> None:
+        """Note what a function reads from the modules that it has or imports."""
+        imported = modules.imported_by(function)
+        scope = function.__globals__
+        used = [scope[name] for name in sorted(names & scope.keys())]
+        for value in *used, *map(sys.modules.get, imported):
+            self._note_attributes(value, names)
+        whole = modules.imported_by_files(imported) if imported else set()
+        if names & _IMPORTS:
+            whole.update(modules.named_by(function))
+        for name in sorted(whole - {"__main__"}):
+            if name in sys.modules and self._by_value(name):
+                self._module_copy(name)
+                self._whole.add(name)
+
+    def _note_attributes(self, module: Any, names: set[str]) -> None:
+        if type(module) is not ModuleType or module.__name__ == "__main__":
+            return
+        name = module.__name__
+        if sys.modules.get(name) is module and self._by_value(name):
+            self._module_copy(name)
+            self._referred.add(name)
+            self._needed[name] |= names & vars(module).keys()
+            for inner in sorted(names & vars(module).keys()):
+                self._note_attributes(vars(module)[inner], names - {inner})
 
     def _share_collections(self, function: FunctionType, names: set[str]) -> None:
         """Queue the libraries' lists, sets and dicts among a function's globals.
@@ -368,17 +500,29 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
         if not self._by_value(name):
             self._packages.append(module)
             return NotImplemented
-        state = {k: v for k, v in vars(module).items() if k not in SKIPPED_GLOBALS}
-        return _register_module, (self._module_stub(module),), state
+        self._referred.add(name)
+        # Data is needed early, if loading calls a `__hash__`, say.
+        early = {
+            key: value
+            for key, value in vars(module).items()
+            if key in self._needed[name] and not isinstance(value, _CODE_TYPES)
+        }
+        return _identity, (self._module_copy(name),), self._take(name, early)
 
-    def _module_stub(self, module: ModuleType) -> Call:
+    def _module_copy(self, name: str) -> Call:
         """Return the receiver's copy of a module, whose functions share its globals."""
-        name = module.__name__
-        if name not in self._module_stubs:
-            file = vars(module).get("__file__")
-            self._module_stubs[name] = Call(_new_module, name, module.__package__, file)
-            self.globals_ref[id(vars(module))] = Call(vars, self._module_stubs[name])
-        return self._module_stubs[name]
+        if name not in self._module_copies:
+            scope = vars(sys.modules[name])
+            header = {key: scope.get(key) for key in ("__package__", "__file__")}
+            if "__path__" in scope:
+                header["__path__"] = list(scope["__path__"])
+            package = name.rpartition(".")[0]
+            is_in_own = package and self._by_value(package)
+            parent = self._module_copy(package) if is_in_own else None
+            copy = Call(modules.module_copy, modules.process_id(), name, header, parent)
+            self._module_copies[name] = copy
+            self.globals_ref[id(scope)] = Call(vars, copy)
+        return self._module_copies[name]
 
     def _submodules(self, package: ModuleType) -> Iterator[str]:
         """Yield the submodules that functions may reach as ``package.name``."""
@@ -387,6 +531,25 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
             if inner is not None and inner is vars(package)[name]:
                 yield f"{package.__name__}.{name}"
                 yield from self._submodules(inner)
+
+
+class _DataPickler(Pickler):
+    """Pickles a value without the code that it refers to."""
+
+    def persistent_id(self, value: Any) -> str | None:
+        return "code" if isinstance(value, _CODE_TYPES) else None
+
+
+def _problem(name: str, value: Any, *, with_code: bool = False) -> str:
+    """Say why a variable cannot be pickled; empty if it can."""
+    try:
+        if with_code:
+            Pickler(Packer(), is_setup=True).dump(value)
+        elif not isinstance(value, (type, FunctionType)):
+            _DataPickler(Packer(), is_setup=True).dump(value)
+    except Exception as error:  # noqa: BLE001  # pickling may raise anything
+        return f"{name}, a {type(value).__name__} that cannot be pickled ({error})"
+    return ""
 
 
 @contextmanager
@@ -416,21 +579,6 @@ def names_in(function: FunctionType) -> set[str]:
     """Return the global and attribute names that a function uses, at any depth."""
     codes = nested_code(function.__code__)
     return {name for code in codes for name in code.co_names}
-
-
-def protocol_package(name: str) -> list[str]:
-    """Return the loaded modules of the built-in protocol that a module belongs to."""
-    if (package := package_of(name)) is None:
-        return []
-    prefix = f"{package}."
-    return [module for module in list(sys.modules) if f"{module}.".startswith(prefix)]
-
-
-def _is_marker_type(kind: Any) -> bool:
-    """Return whether a module of the user's may have made a sentinel of this class."""
-    if kind.__eq__ is not object.__eq__ or issubclass(kind, Enum):
-        return False
-    return kind is object or modules.is_user_module(kind.__module__)
 
 
 def is_dispatcher(value: Any) -> bool:
@@ -479,39 +627,52 @@ def _fill_alias(alias: Any, state: tuple[list[Any], Any]) -> None:
 
 def _load(
     sender: str,
-    sources: dict[str, Source],
+    is_setup: bool,
     lines: dict[str, list[str]],
+    constants: bytes,
     submodules: list[str],
     data: bytes,
 ) -> Any:
-    if sender == _PROCESS_ID:
-        return pickle.loads(data)
-    modules.IMPORTER.add(sources)
-    modules.cache_source_lines(lines)
+    is_own = sender == modules.process_id()
+    if not is_own:
+        modules.cache_source_lines(lines)
     file = io.BytesIO(data)
     unpickler = pickle.Unpickler(file)
-    value = unpickler.load()
-    while file.tell() < len(data):
-        unpickler.load()
+    with classes.without_hooks():
+        value = unpickler.load()
+        rest = []
+        while file.tell() < len(data):
+            rest.append(unpickler.load())
+    if is_own:
+        return value
     for name in submodules:
         importlib.import_module(name)
+    if constants:
+        patches.receive_constants(constants)
+    for step in rest:  # what changes this process waits until all is loaded
+        if isinstance(step, functools.partial):
+            step()
+    if is_setup:  # later pickles refer to its classes
+        _setup_classes.update(classes.received)
+    return value
+
+
+_setup_classes: set[type] = set()
+
+copied_generators: list[Any] = []
+"""The random generators that this process has received with code and settings."""
+
+
+def _note_generators(generators: list[Any]) -> None:
+    copied_generators.extend(generators)
+
+
+def _identity(value: Any) -> Any:
     return value
 
 
 def _with_filename(code: CodeType, file: str) -> CodeType:
     return code.replace(co_filename=file)
-
-
-def _new_module(name: str, package: str | None, file: str | None) -> ModuleType:
-    module = ModuleType(name)
-    module.__package__ = package
-    module.__file__ = file
-    return module
-
-
-def _register_module(module: ModuleType) -> ModuleType:
-    sys.modules.setdefault(module.__name__, module)  # for imports inside functions
-    return module
 
 
 def _provide_display() -> None:

@@ -99,8 +99,10 @@ class GuestDriver:
         """Return the seat's monotonic time when the present input arose."""
         return self._input.monotonic_s
 
-    def send(self, to: Address, message: Any) -> None:
+    def send(self, to: Address | Contact, message: Any) -> None:
         """Have the seat send a message."""
+        if isinstance(to, Contact):
+            to = to.address
         if not is_address(to):
             reason = f"cannot send to {to!r}: give a peer's address"
             raise TypeError(reason)

@@ -1,7 +1,6 @@
 """The NATs of a running cluster: reachability, paths and relay costs."""
 
 import socket
-import warnings
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
@@ -122,7 +121,8 @@ class Routers:
                 recorder.stop()
             reports = [recorder.finish(Names({})) for recorder in recordings]
         if lost := sum(report.dropped + report.unsaved for report in reports):
-            warnings.warn(f"the capture lacks {lost:,} packets", stacklevel=3)
+            reason = f"the capture lacks {lost:,} packets: capture less at a time"
+            raise CaptureError(reason)
 
     def behind(self, node: int | str, argv: Sequence[str]) -> list[str]:
         """Return a command for `Cluster.spawn` that runs `argv` behind a node's NAT."""

@@ -11,6 +11,7 @@ from p2pkit.cluster import Cluster
 from p2pkit.cluster.backends.carrier import NodeCrashed
 from p2pkit.core import Crashed, LabError, P2PError, brief
 from p2pkit.core.trace import kept
+from p2pkit.core.trace_losses import IncompleteTrace
 from p2pkit.harness.checkers.failed_assertions import failure_of
 from p2pkit.harness.checkers.none_results import meaning_of_none
 from p2pkit.harness.scenarios import findings as scenarios
@@ -49,6 +50,8 @@ def judge(claim: Claim, cluster: Cluster) -> Verdict:
     name = getattr(function, "__name__", "property").replace("_", " ").strip()
     try:
         returned: Any = claim(cluster)
+    except IncompleteTrace as error:  # neither holds nor fails
+        return Verdict(name, 0, 0, str(error))
     except (AssertionError, P2PError) as error:
         if "virtual time cannot be moved" in str(error):
             reason = "an invariant cannot wait, as virtual time cannot be moved in it"

@@ -84,8 +84,10 @@ class ModelContext:
 
     monotonic = now
 
-    def send(self, to: Address, message: Any) -> None:
+    def send(self, to: Address | Contact, message: Any) -> None:
         """Send a message; one to an unknown address is lost."""
+        if isinstance(to, Contact):
+            to = to.address
         data = self._spec.protocol.codec.encode(message)
         indices = self._spec.indices
         self.reached.add(("messages", type(message).__name__))

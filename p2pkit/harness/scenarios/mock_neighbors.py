@@ -75,8 +75,10 @@ class MockContext:
     def monotonic(self) -> float:
         return self.now_s
 
-    def send(self, to: Address, message: Any) -> None:
+    def send(self, to: Address | Contact, message: Any) -> None:
         """Queue a message for the check, after a round trip through the codec."""
+        if isinstance(to, Contact):
+            to = to.address
         received = self.codec.decode(self.codec.encode(message))
         self.said.append(Said(self.now_s, to, received))
         self.log.append(LogEntry(self.now_s, "sent", received, to))

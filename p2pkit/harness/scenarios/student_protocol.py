@@ -16,6 +16,7 @@ from msgspec.structs import astuple
 
 from p2pkit.core import (
     Address,
+    Contact,
     Context,
     Event,
     Finished,
@@ -76,8 +77,10 @@ class ExaminedContext:
         now_s: float = self._inner.monotonic()
         return now_s
 
-    def send(self, to: Address, message: Any) -> None:
+    def send(self, to: Address | Contact, message: Any) -> None:
         """Send one message."""
+        if isinstance(to, Contact):
+            to = to.address
         self.sends += 1
         if self.sends > self._spec.most_sends:
             reason = (

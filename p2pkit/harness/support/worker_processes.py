@@ -36,15 +36,16 @@ def map_parallel(
     *,
     here_too: bool = False,
     hash_seed: int | None = None,
+    packer: Packer | None = None,
 ) -> Generator[tuple[int, T], None, None]:
     """Yield the index and the result of each case, in order of completion.
 
     `most` limits the number of processes (default: one per processor). With `here_too`
     this process is one of them and works while the others start. Workers run the code
-    that is loaded here, whether it comes from a cell or from a file edited since.
-    `hash_seed` is their ``PYTHONHASHSEED``.
+    that is loaded here, with its patches of libraries. `hash_seed` is their
+    ``PYTHONHASHSEED``. A `packer` that has sent the patches does not send them again.
     """
-    packer = Packer()
+    packer = packer or Packer(for_workers=True)
     work = packer.pack(run, first=True)
     context = get_context("spawn")  # the caller may have threads
     reader, writer = context.Pipe(duplex=False)

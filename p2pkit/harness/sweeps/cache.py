@@ -1,12 +1,13 @@
 """The disk cache of a sweep: one JSON file per cell.
 
 A file's name is a digest of the function, the cell, and all code and values that they
-refer to, and the command line. Its content lists the files and environment variables
-that the cell read, which are checked on loading, and its rows and warnings.
+refer to, the user's code in libraries, and the command line. Its content lists the
+files, environment variables and constants of libraries that the cell read, which are
+checked on loading, and its rows and warnings.
 
 A cell is not cached if it starts a program, opens a connection, or returns more than
 numbers, text and lists. The cache does not see the clock, a file's existence, size or
-age, what compiled libraries read, settings stored inside a library, a Dask worker's own
+age, what compiled libraries read, the state of a library, a Dask worker's own
 environment, or edits inside ``site-packages``.
 """
 
@@ -24,6 +25,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 from urllib.parse import unquote, urlsplit
 
+from p2pkit.cluster.processes import patches
 from p2pkit.core._files import replace_file
 from p2pkit.core.error_reports import LIBRARY_DIRS
 from p2pkit.harness.support.validation import require
@@ -39,6 +41,12 @@ UNTRACKED = (
 READS = ("open", "os.listdir", "os.scandir", "sqlite3.connect")
 """Audit events whose first argument is a path that a result may depend on."""
 
+MODULE = "module:"
+"""The prefix of an input that stands for the constants of a library's module."""
+
+PATCHED = "patched "
+"""The prefix of the digest of constants that a fresh import does not have."""
+
 
 class Outcome(NamedTuple):
     """What running a cell gave, and what that depends on."""
@@ -50,6 +58,7 @@ class Outcome(NamedTuple):
     variables: tuple[str, ...] = ()  # the environment variables read
     package: str = ""  # the worker's `package_digest`
     warnings: tuple[str, ...] = ()
+    libraries: tuple[tuple[str, str], ...] = ()  # see `used_libraries`
 
 
 class Cache:
@@ -61,13 +70,15 @@ class Cache:
         self._reported: set[str] = set()
         self._base = None
         self._digest = cache(_file_digest)
+        self._constants = cache(_constants_digest)
         if folder is not None:
             self._folder = Path(folder)
             self._package = package_digest.__wrapped__()
             self._folder.mkdir(parents=True, exist_ok=True)
             # A notebook's arguments name its connection file, which is new each time.
             argv = [] if "kernel_launcher" in sys.argv[0] else sys.argv[1:]
-            self._base = self._fingerprint(function, self._package, _libraries(), argv)
+            code = function, patches.code_patches(patches.libraries())
+            self._base = self._fingerprint(code, self._package, _libraries(), argv)
 
     def key(self, cell: Cell) -> Path | None:
         """Return the file of a cell, or None if it cannot be cached."""
@@ -80,11 +91,20 @@ class Cache:
             with suppress(OSError, ValueError, TypeError):  # the cell runs again
                 stored = json.loads(key.read_bytes())
                 inputs, rows, variables, values, *warnings = stored
-                is_same = all(self._digest(path) == digest for path, digest in inputs)
+                is_same = all(
+                    self._is_unchanged(path, digest) for path, digest in inputs
+                )
                 if is_same and _environment_digest(variables) == values:
                     rows = [dict(row) for row in rows]
                     return Outcome(rows, "", warnings=tuple(warnings))
         return None
+
+    def _is_unchanged(self, path: str, digest: str) -> bool:
+        if not path.startswith(MODULE):
+            return self._digest(path) == digest
+        if (name := path.removeprefix(MODULE)) in sys.modules:
+            return self._constants(name) == digest.removeprefix(PATCHED)
+        return not digest.startswith(PATCHED)
 
     def put(self, key: Path | None, outcome: Outcome) -> None:
         """Store a finished cell, or say why not."""
@@ -92,7 +112,11 @@ class Cache:
             return
         try:
             read = outcome.variables, _environment_digest(outcome.variables)
-            stored = [outcome.inputs, outcome.rows, *read, *outcome.warnings]
+            inputs = list(outcome.inputs)
+            for name, digest in outcome.libraries:
+                own = self._constants(name) if digest in ("", PATCHED) else ""
+                inputs.append((MODULE + name, digest + own))
+            stored = [inputs, outcome.rows, *read, *outcome.warnings]
             text = json.dumps(stored, default=lambda _: None)
             if outcome.untracked:
                 self._report(f"what other programs do is unknown ({outcome.untracked})")
@@ -176,6 +200,31 @@ class InputLog:
             if file := getattr(sys.modules[name], "__dict__", {}).get("__file__"):
                 self._add(file)
         return tuple(self._inputs.items()), self._untracked, tuple(self._variables)
+
+
+def used_libraries() -> tuple[tuple[str, str], ...]:
+    """Return the library modules of a worker, each with a digest of its constants.
+
+    For a module that the caller has too, that is only `PATCHED` or empty.
+    """
+    received = patches.received
+    used = []
+    for name in patches.libraries(received.packages):
+        if name not in received.table:
+            used.append((name, _constants_digest(name)))
+        else:
+            used.append((name, PATCHED if name in received.changed else ""))
+    return tuple(used)
+
+
+def _constants_digest(module: str) -> str:
+    digests = []
+    for place, value in patches.constants(module).items():
+        # Private names in lower case are mostly state, which differs in each session.
+        if place[1].isupper() or not place[1].startswith("_"):
+            with suppress(Exception):  # pickling may raise anything; it was not sent
+                digests.append((place, fingerprint(value)))
+    return fingerprint(sorted(digests))[:16]
 
 
 def _environment_digest(names: Iterable[str]) -> str:

@@ -43,7 +43,6 @@ class _Describer(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
     def __init__(self, file: io.BytesIO) -> None:
         super().__init__(file)
         self._seen: dict[int, tuple[int, Any]] = {}
-        self._homes: set[str] = set()
 
     def persistent_id(self, value: Any) -> Any:
         if type(value) is str:  # a pickle would show which equal strings are identical
@@ -68,12 +67,12 @@ class _Describer(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
         if isinstance(value, ModuleType):
             name = value.__name__
             if _is_library(name):
-                return [name, self._patches(name)]
+                return [name]
             return [name, _attributes(value)]
         home = value.__module__ or "__main__"
         name = getattr(value, "__qualname__", "")
         if _is_library(home) and (home == "builtins" or is_global(value)):
-            return [home, name, self._patches(home)]
+            return [home, name]
         if isinstance(value, type):
             # First, since reading the annotations creates that attribute.
             hints = classes.resolve_annotations(value, get_annotations(value))
@@ -98,17 +97,11 @@ class _Describer(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
             []
             if _is_library(scope.get("__name__"))
             else [(key, scope[key]) for key in used],
-            [sys.modules[module] for module in modules.imported_by(value)],
-        ]
-
-    def _patches(self, home: str) -> list[modules.Assignment]:
-        """Return the functions that the user has assigned into a built-in protocol."""
-        if home in self._homes:
-            return []
-        self._homes.add(home)
-        names = sorted(pickling.protocol_package(home))
-        return [
-            assignment for name in names for assignment in modules.assignments(name)
+            [
+                sys.modules[module]
+                for module in modules.imported_by(value)
+                if modules.is_user_module(module)
+            ],
         ]
 
 

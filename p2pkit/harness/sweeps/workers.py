@@ -5,7 +5,6 @@ and modules of earlier sweeps, so it starts a new interpreter.
 """
 
 import importlib
-import logging
 import os
 import pickle
 import subprocess
@@ -20,17 +19,32 @@ from multiprocessing.connection import Connection
 from threading import Thread
 from typing import Any
 
-from p2pkit.cluster.keywords import refuses
 from p2pkit.cluster.processes.descriptors import detach_stdin
-from p2pkit.cluster.processes.pickling import Packer, pack_for_parent, unpack
+from p2pkit.cluster.processes.pickling import (
+    Packer,
+    copied_generators,
+    pack_for_parent,
+    unpack,
+)
+from p2pkit.core import ClusterError
 from p2pkit.core.libraries import load
 from p2pkit.harness.support.worker_processes import map_parallel
-from p2pkit.harness.sweeps.cache import InputLog, Outcome, package_digest
+from p2pkit.harness.sweeps.cache import (
+    InputLog,
+    Outcome,
+    package_digest,
+    used_libraries,
+)
 from p2pkit.harness.sweeps.cells import Cell, as_rows
 from p2pkit.harness.sweeps.warning_log import WarningLog
 
 PRELOADED = ("p2pkit", "numpy", "pandas", "scipy", "networkx")
 """Packages that a worker imports once a cell has, which saves the next ones time."""
+
+SHARED_GENERATOR = (
+    "the function uses a random generator that was made outside it, so all seeds would "
+    "draw the same numbers: make it inside, as random.Random(seed)"
+)
 
 
 def run_cells(
@@ -38,22 +52,24 @@ def run_cells(
     cells: dict[int, Cell],
     workers: int | None,
     client: Any,
+    *,
+    has_many_seeds: bool,
 ) -> Generator[tuple[int, Outcome], None, None]:
     """Yield the key and the outcome of each cell, in order of completion."""
-    packer = Packer(by_value=True)
-    keys = list(cells)
-    left = set(cells)
-    work = packer.pack((function, sys.argv), first=True)
-    packed = [packer.pack(cell, first=True) for cell in cells.values()]
-    if packer.has_copied_generator:
-        logging.getLogger("p2pkit").warning(
-            "the sweep uses a random generator made outside its function, so all seeds "
-            "draw the same numbers from it: make it inside, as random.Random(seed)"
-        )
     if not cells:
         return
+    packer = Packer(for_workers=True)
+    keys = list(cells)
+    left = set(cells)
+    try:
+        work = packer.pack((function, sys.argv, has_many_seeds), first=True)
+        packed = [packer.pack(cell, first=True) for cell in cells.values()]
+    except Exception as error:  # pickling may raise anything
+        reason = f"the sweep cannot be sent to its worker processes: {error}"
+        raise ClusterError(reason) from error
     if client is None:
-        results = map_parallel(partial(_run_forked, work), packed, workers, hash_seed=0)
+        run = partial(_run_forked, work)
+        results = map_parallel(run, packed, workers, hash_seed=0, packer=packer)
     else:
         results = _map_dask(client, work, packed)
     try:
@@ -73,16 +89,19 @@ def _run(work: bytes, packed: bytes) -> bytes:
     import numpy.random
 
     os.environ["TQDM_DISABLE"] = "1"  # the sweep has the only progress bar
-    refuses.set(lambda _: True)
     warned = WarningLog().texts
     try:
         log = InputLog()
-        function, sys.argv[:] = unpack(work)
+        function, sys.argv[:], has_many_seeds = unpack(work)
         cell = unpack(packed)
         random.seed(cell["seed"])
         numpy.random.seed(cell["seed"] % 2**32)
+        states = list(map(pickle.dumps, copied_generators))
         rows = as_rows(function(**cell), cell)
-        outcome = Outcome(rows, "", *log.close(), package_digest(), tuple(warned))
+        if has_many_seeds and states != list(map(pickle.dumps, copied_generators)):
+            return _failure(SHARED_GENERATOR, *warned)
+        read = *log.close(), package_digest()
+        outcome = Outcome(rows, "", *read, tuple(warned), used_libraries())
         return pack_for_parent(outcome)
     except BaseException as error:  # noqa: BLE001  # reported with the cell
         summary = " ".join(f"{type(error).__name__}: {error}".split())

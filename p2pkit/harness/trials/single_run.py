@@ -24,7 +24,6 @@ from p2pkit.cluster.keywords import unambiguous
 from p2pkit.core import ClusterError, ControlLost, Counters, CrashWarning
 from p2pkit.core.driver import LazyRng
 from p2pkit.core.trace import dropped_count
-from p2pkit.core.trace_losses import IncompleteTraceWarning
 from p2pkit.faults import Link
 from p2pkit.faults.link import Constant
 from p2pkit.harness.checkers import coverage, false_passes, judging
@@ -156,7 +155,6 @@ class Execution:
             guard.watch(self.case.seed, self.cluster, limit_s),
         ):
             warnings.simplefilter("ignore", CrashWarning)  # it becomes a verdict
-            warnings.simplefilter("ignore", IncompleteTraceWarning)  # so does this
             yield guard
 
     def _aborted(self, *verdicts: Verdict) -> Played:

@@ -508,7 +508,7 @@ class Trial:
             is_long = not stops and took_s * len(seeds) > MIN_PARALLEL_S * done
             if workers > 1 and took_s >= MIN_PARALLEL_S / (10 if is_long else 1):
                 try:
-                    Packer().pack(self, first=True)
+                    Packer(for_workers=True).pack(self, first=True)
                     break
                 except Exception as error:  # noqa: BLE001  # pickling may raise anything
                     _say(f"The seeds run in one process: {error}")
@@ -519,7 +519,7 @@ class Trial:
             return
         size = max(1, int(done * BATCH_S / max(monotonic() - began_s, BATCH_S)))
         parts = [seeds[start : start + size] for start in range(done, len(seeds), size)]
-        # A worker lacks patches to installed libraries, so it first repeats a seed.
+        # A worker lacks the state of libraries, so it first repeats a seed.
         control = last if self.settings.get("carrier", "virtual") == "virtual" else []
         cases = [[summary.seed] for summary in control] + parts
         shared = map_parallel(self._run_seeds, cases, workers, here_too=True)

@@ -14,7 +14,13 @@ from p2pkit.net.node import open_socket
 from p2pkit.observe.capture import pcapng, ring
 from p2pkit.observe.capture.balance import compute_balance
 from p2pkit.observe.capture.census import Names
-from p2pkit.observe.capture.packets import Note, Packets, reserved, save_and_report
+from p2pkit.observe.capture.packets import (
+    Note,
+    Packets,
+    reserved,
+    save_and_report,
+    spare_old_file,
+)
 from p2pkit.observe.capture.recording import Recording
 
 LOOPBACK = "lo"
@@ -45,7 +51,7 @@ def capture_ports(
         ring.attach(sock, ring.port_filter(taken))
         head = pcapng.section() + pcapng.interface(LOOPBACK, taken=filter_text)
         with os_errors_as(CaptureError, f"{packets.path} cannot be written"):
-            packets.path.write_bytes(head)
+            spare_old_file(packets).write_bytes(head)
         recording = Recording(sock, packets.path, LOOPBACK, {}, limit_bytes)
         undone.callback(recording.close)
         recording.begin()

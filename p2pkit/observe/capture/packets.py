@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, Self, cast, overload
 import msgspec
 
 from p2pkit.core import CaptureError, Codec, Counters, validate
-from p2pkit.core._files import decode_text
+from p2pkit.core._files import decode_text, replace_file
 from p2pkit.core.errors import os_errors_as
 from p2pkit.core.libraries import install_line
 from p2pkit.observe.capture.balance import Balance
@@ -82,6 +82,7 @@ class Packets:
         self.note: Note | None = None
         self._why_no_note = "the file was made elsewhere"
         self._is_running = False  # while it is, results follow the file
+        self._replaces: Path | None = None  # an old capture, while `path` is a draft
         self._records: Records | None = None
         self._stamp = (0, 0)  # of the file that `_records` was read from
         self._unrelated_stamp = (0, 0)  # of a later file, which need not be read again
@@ -546,7 +547,7 @@ def metadata_path(path: Path) -> Path:
 def write(path: Path, note: Note) -> None:
     """Write a capture's metadata to a JSON file next to the capture file."""
     data = msgspec.json.format(msgspec.json.encode(note), indent=2)
-    metadata_path(path).write_bytes(data + b"\n")
+    replace_file(metadata_path(path), data + b"\n")
 
 
 def read(path: Path) -> Note | None:
@@ -586,6 +587,8 @@ def save_and_report(packets: Packets, note: Note, is_quiet: bool = False) -> Non
             balance = msgspec.structs.replace(balance, received=captured)
         elif note.network == "host":
             summary += '; here only source="tap" records what cluster.forge delivers'
+    if packets._replaces is not None:
+        summary += _replace_old_file(packets, packets._replaces, balance)
     packets._is_running = False
     packets._records = None
     try:
@@ -599,6 +602,28 @@ def save_and_report(packets: Packets, note: Note, is_quiet: bool = False) -> Non
         summary += f"; the note beside it could not be written: {error.strerror}"
     if not (is_quiet and balance._went_well and summary == counts):
         print(summary)  # noqa: T201 (stdout may be None)
+
+
+def spare_old_file(packets: Packets) -> Path:
+    """Return the file to record into: a draft, if the path holds an old capture."""
+    path = packets.path
+    if path.is_file() and path.stat().st_size:
+        packets._replaces = path
+        draft = f"{path.stem}.{os.urandom(4).hex()}{path.suffix}"
+        packets.path = path.resolve().with_name(draft)
+    return packets.path
+
+
+def _replace_old_file(packets: Packets, old: Path, balance: Balance) -> str:
+    """Move a draft over the old file, unless writing it failed; then say so."""
+    packets._replaces = None
+    if "could not be written" not in balance.trouble:
+        with suppress(OSError):  # as on Windows, while Wireshark has the old one open
+            shutil.copymode(old, packets.path)
+            packets.path.replace(old.resolve())
+            packets.path = old
+            return ""
+    return f"; {old} is unchanged, and this capture is in {packets.path.name}"
 
 
 def require_free_path(path: Path, *, overwrite: bool) -> None:
@@ -642,8 +667,8 @@ def reserved(packets: Packets, *, overwrite: bool) -> Iterator[None]:
     try:
         yield
     except BaseException:
-        if is_new:
-            path.unlink(missing_ok=True)
+        if is_new or packets._replaces is not None:
+            packets.path.unlink(missing_ok=True)
         raise
     packets._is_running = True
 

@@ -7,7 +7,7 @@ A node's id cannot change, so one that is to enforce BEP 42 later must start wit
 import sys
 from typing import Any
 
-from p2pkit.core import Context, Dropped, LocalProtocolError
+from p2pkit.core import Context, LocalProtocolError
 from p2pkit.protocols.kademlia.hardened import HardenedTable
 from p2pkit.protocols.kademlia.messages import KademliaConfig
 from p2pkit.protocols.kademlia.node import Kademlia
@@ -27,16 +27,17 @@ class SwitchableKademlia(Kademlia):
         if unknown := sorted(set(defenses) - {"max_per_net", "bep42", "paths"}):
             reason = f"cannot change {unknown[0]}: only max_per_net, bep42 and paths"
             raise LocalProtocolError(reason)
-        self.config = self.peers.config = self.Config.of(self.config, **defenses)
+        config = self.Config.of(self.config, **defenses)
         table = self._table
         hosts = {entry.contact.address[0] for entry in table}
-        needs_addresses = self.config.max_per_net or self.config.bep42 == "enforce"
+        needs_addresses = config.max_per_net or config.bep42 == "enforce"
         if needs_addresses and hosts == {self.ctx.me.address[0]}:
-            remedy = (
-                'max_per_net and bep42="enforce" cannot be measured here; use '
-                'virtual time, with carrier="virtual"'
+            reason = (
+                'max_per_net and bep42="enforce" cannot be measured here, since the '
+                'nodes share an IP address: use virtual time, with carrier="virtual"'
             )
-            self.ctx.emit(Dropped("honest contacts that share its IP address", remedy))
+            raise LocalProtocolError(reason)
+        self.config = self.peers.config = config
         table.max_per_net = self.config.max_per_net or sys.maxsize
         known = list(table)
         for bucket in table.buckets:

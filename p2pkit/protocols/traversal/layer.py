@@ -16,6 +16,7 @@ from typing import Any, ClassVar
 
 from p2pkit.core import (
     Address,
+    Contact,
     LocalProtocolError,
     Operation,
     RemoteProtocolError,
@@ -89,8 +90,10 @@ class Layer:
         )
         self.protocol = self.streams.protocol = kind(above, settings)
 
-    def send(self, peer: Address, message: Any) -> None:
+    def send(self, peer: Address | Contact, message: Any) -> None:
         """Send a message to a peer, or queue it until a working path is found."""
+        if isinstance(peer, Contact):
+            peer = peer.address
         path = self.paths.path_to(peer)
         silence = self.paths.idle_periods(path)
         if silence <= 2:

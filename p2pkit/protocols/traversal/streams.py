@@ -15,7 +15,7 @@ from functools import partial
 from itertools import cycle
 from typing import Any
 
-from p2pkit.core import Address, Context, FrameTooLarge, RemoteProtocolError
+from p2pkit.core import Address, Contact, Context, FrameTooLarge, RemoteProtocolError
 from p2pkit.core.driver import MAX_STREAMS, WRITE_QUEUE_BYTES, framing_of
 from p2pkit.protocols.traversal.messages import Segment, StreamReset
 
@@ -154,7 +154,9 @@ class Streams:
             number = self.ctx.rng.getrandbits(31) ^ int(self.ctx.now() * 1000) % 2**31
             self._add(to, 2 * number, to)
 
-    def send(self, to: Address, message: Any) -> None:
+    def send(self, to: Address | Contact, message: Any) -> None:
+        if isinstance(to, Contact):
+            to = to.address
         stream = self.open.get(to)
         if stream is not None and stream.expected:
             stream.unsent += stream.framing.wrap(self.codec.encode(message))

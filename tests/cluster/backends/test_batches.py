@@ -15,7 +15,7 @@ from p2pkit.core import ClusterError, ControlLost, Joined, Protocol
 from tests.support.leaks import until
 from tests.support.pinger import Pinger
 
-pytestmark = [pytest.mark.sockets, pytest.mark.usefixtures("classes_by_value")]
+pytestmark = pytest.mark.sockets
 
 
 class Echo(Protocol):

@@ -1,6 +1,7 @@
 """A cluster that starts with computed routing tables."""
 
 import random
+from contextlib import nullcontext
 
 import pytest
 
@@ -111,9 +112,7 @@ def test_a_pasted_listing_starts_converged(name, caplog):
         ("class Chord(", "# A comment.\nclass Chord(", ""),
     ],
 )
-def test_an_edit_of_a_pasted_listing_is_named(
-    old, new, name, has_file, tmp_path, caplog
-):
+def test_an_edit_of_a_pasted_listing_is_named(old, new, name, has_file, tmp_path):
     source = listing("textbook.chord").source.replace(old, new)
     file = tmp_path / "pasted.py"
     if has_file:
@@ -121,9 +120,9 @@ def test_an_edit_of_a_pasted_listing_is_named(
     pasted = {"__name__": "pasted"}
     exec(compile(source, file, "exec"), pasted)
 
-    converged(pasted["Chord"], 4)
-
-    assert f"differs in {name} from" in caplog.text if name else not caplog.text
+    refused = pytest.raises(ClusterError, match=f"differs in {name} from")
+    with refused if name else nullcontext():
+        converged(pasted["Chord"], 4)
 
 
 @every_dht
@@ -135,14 +134,14 @@ def test_an_edited_subclass_must_confirm_or_supply_its_tables(protocol, caplog):
     class Supplied(Edited):
         start_converged = staticmethod(Circle.start_converged)
 
-    converged(type("Renamed", (protocol,), {}), 4)
+    converged(type("Extended", (protocol,), {"load": lambda self: 0}), 4)
     converged(Supplied, 4)
     with Cluster(Edited, 4, carrier="virtual", converged="inherited") as cluster:
         assert not cluster.counters.sent
     assert not caplog.text
 
-    converged(Edited, 4)
-    assert "Edited differs in maintain" in caplog.text
+    with pytest.raises(ClusterError, match=r'in maintain.*converged="inherited"'):
+        converged(Edited, 4)
 
 
 def test_a_run_can_be_rewound():
@@ -194,6 +193,7 @@ def test_wait_ready_explains_a_hook_that_sets_no_contacts():
 def test_a_class_with_the_default_topology_is_told_how_to_grow():
     class Fixed(Circle):
         topology = Protocol.topology
+        start_converged = staticmethod(Circle.start_converged)
 
     advice = "set topology = None in the class"
     with converged(Fixed, 3) as cluster, pytest.raises(ClusterError, match=advice):

@@ -12,7 +12,7 @@ from p2pkit.cluster.backends import stalls
 from p2pkit.core import RequestTimeout
 from tests.support.pinger import Pinger
 
-pytestmark = [pytest.mark.sockets, pytest.mark.usefixtures("classes_by_value")]
+pytestmark = pytest.mark.sockets
 
 
 class Buggy(Pinger):

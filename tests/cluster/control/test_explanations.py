@@ -24,7 +24,7 @@ from p2pkit.textbook.kademlia import Kademlia
 from tests.support.sizes import slow
 from tests.support.strict_log import STRICT_LOG, log_as_error
 
-pytestmark = [pytest.mark.sockets, pytest.mark.usefixtures("classes_by_value")]
+pytestmark = pytest.mark.sockets
 
 BACKENDS = ["virtual", slow("real")]
 TYPO = r"n01 crashed: AttributeError: .*'txt'.*return Page\(self.txt\)"

@@ -29,7 +29,7 @@ from p2pkit.core import (
 )
 from tests.support.sizes import slow
 
-pytestmark = [pytest.mark.sockets, pytest.mark.usefixtures("classes_by_value")]
+pytestmark = pytest.mark.sockets
 
 
 class Note(Message, frozen=True):

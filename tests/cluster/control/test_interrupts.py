@@ -20,8 +20,6 @@ from p2pkit.scenes.start import start_scene
 from p2pkit.sim import Simulation, _interrupts
 from p2pkit.view.sessions.controller import Clock
 
-pytestmark = pytest.mark.usefixtures("classes_by_value")
-
 KIT = {name: PROTOCOLS[name] for name in BUILT_IN} | {
     f"textbook {name}": getattr(textbook, name) for name in textbook.__all__
 }

@@ -20,7 +20,7 @@ from p2pkit.core import (
     RequestTimeout,
 )
 
-pytestmark = [pytest.mark.sockets, pytest.mark.usefixtures("classes_by_value")]
+pytestmark = pytest.mark.sockets
 
 
 class Store(Request, frozen=True):

@@ -22,7 +22,7 @@ from p2pkit.protocols import (
 )
 from tests.support.pinger import Pinger
 
-pytestmark = [pytest.mark.sockets, pytest.mark.usefixtures("classes_by_value")]
+pytestmark = pytest.mark.sockets
 
 
 PAIRS = topologies.regular(12, 3, seed=7)

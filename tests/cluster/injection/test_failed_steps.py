@@ -10,7 +10,7 @@ from p2pkit.core import (
 from p2pkit.harness import Step, Trial
 from tests.cluster.quiet import Quiet
 
-pytestmark = [pytest.mark.sockets, pytest.mark.usefixtures("classes_by_value")]
+pytestmark = pytest.mark.sockets
 
 
 class Unrestartable(Quiet):

@@ -18,7 +18,7 @@ from tests.cluster.viewer import Viewer
 from tests.support.pinger import Ping, Pinger
 from tests.support.sizes import large
 
-pytestmark = [pytest.mark.sockets, pytest.mark.usefixtures("classes_by_value")]
+pytestmark = pytest.mark.sockets
 
 
 class Chatty(Pinger):

@@ -12,8 +12,8 @@ from textwrap import dedent
 import pytest
 
 from p2pkit import Cluster
-from p2pkit.cluster.options import private_folder
 from p2pkit.cluster.processes.programs import start_program
+from p2pkit.cluster.run_folders import private_folder
 from p2pkit.core import SpawnFailed
 from tests.support.pinger import Pinger
 

@@ -11,7 +11,7 @@ import pytest
 import zmq
 
 from p2pkit import Cluster
-from p2pkit.cluster.backends.host import MAX_STDOUT_CHARS
+from p2pkit.cluster.backends.output import MAX_OUTPUT_CHARS
 from p2pkit.cluster.processes import sockets
 from p2pkit.cluster.processes.launcher import SpawnLauncher
 from p2pkit.cluster.processes.wire import HostStartup
@@ -19,7 +19,7 @@ from p2pkit.core import ClusterError, Message, MsgpackCodec, Protocol, SpawnFail
 from tests.support.leaks import hosts_of, until
 from tests.support.sizes import slow
 
-pytestmark = [pytest.mark.sockets, pytest.mark.usefixtures("classes_by_value")]
+pytestmark = pytest.mark.sockets
 
 
 class Note(Message, frozen=True):
@@ -137,10 +137,10 @@ def test_a_restart_names_a_lack_of_file_descriptors(cluster):
 
 @pytest.mark.slow
 def test_output_that_is_cut_says_how_much(cluster, capsys):
-    cluster[0].say(MAX_STDOUT_CHARS)
-    assert capsys.readouterr().out == "x" * MAX_STDOUT_CHARS
+    cluster[0].say(MAX_OUTPUT_CHARS)
+    assert capsys.readouterr().out == "x" * MAX_OUTPUT_CHARS
 
-    cluster[0].say(MAX_STDOUT_CHARS + 1234)
+    cluster[0].say(MAX_OUTPUT_CHARS + 1234)
     assert "x\n[1,234 more characters" in capsys.readouterr().out
 
 

@@ -2,12 +2,11 @@
 
 import dataclasses
 import importlib
-from math import inf
+import sys
 
 import pytest
 
 from p2pkit import Cluster
-from p2pkit.cluster.processes import modules
 from p2pkit.observe.values import copied
 
 LIBRARY = """
@@ -104,7 +103,8 @@ def cell(tmp_path, monkeypatch):
     importlib.invalidate_caches()
     variables = {"__name__": "__main__"}
     exec(CELL.replace("LIBRARY", name), variables)
-    return variables
+    yield variables
+    vars(sys.modules[name]).clear()  # or later workers would get its edits
 
 
 @pytest.mark.sockets
@@ -174,7 +174,6 @@ def test_sentinels_of_a_module_outside_site_packages_stay_themselves(
     name = f"editable_{tmp_path.name}"
     (tmp_path / f"{name}.py").write_text(LIBRARY)
     monkeypatch.syspath_prepend(tmp_path)
-    monkeypatch.setattr(modules, "_process_start_s", lambda: inf)  # an older file
     cell = {"__name__": "__main__"}
     exec(CELL.replace("LIBRARY", name), cell)
 

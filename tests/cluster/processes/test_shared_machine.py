@@ -13,10 +13,10 @@ from pathlib import Path
 import pytest
 
 from p2pkit import Cluster
-from p2pkit.cluster.options import private_folder
 from p2pkit.cluster.packets.capture import empty_packets
 from p2pkit.cluster.processes import addresses
 from p2pkit.cluster.processes.addresses import Addresses
+from p2pkit.cluster.run_folders import private_folder
 from p2pkit.core import TransportError
 from p2pkit.protocols import Kademlia
 

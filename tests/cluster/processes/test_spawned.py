@@ -264,28 +264,19 @@ def test_spawning_works_without_root(ordinary_user: OrdinaryUser) -> None:
     assert "passed" in report
 
 
-def test_fault_warns_that_it_does_not_affect_two_spawned_programs(
-    cluster: Cluster, caplog: pytest.LogCaptureFixture
-) -> None:
+def test_faults_that_would_miss_a_spawned_program_are_refused(cluster: Cluster) -> None:
+    link = cluster.run.link
     with cluster.spawn(SLEEP), cluster.spawn(SLEEP):
-        with cluster.faults(Loss(0.5)):
-            assert [type(one) for one in cluster.run.rules] == [Loss]
-            assert "send (sleep, sleep)" in caplog.text
-        caplog.clear()
-        cluster.link(loss=1.0)
-        assert cluster.run.link.loss == 1.0
-        assert "exempt=True" in caplog.text
-        cluster.link(loss=0.0)
+        with pytest.raises(ClusterError, match=r"send \(sleep, sleep\)"):
+            cluster.faults(Loss(0.5))
+        with pytest.raises(ClusterError, match="exempt=True"):
+            cluster.link(loss=1.0)
+
+    assert (cluster.run.rules, cluster.run.link) == ((), link)
 
 
-def test_fault_with_one_spawned_program_is_applied_with_a_warning(
-    cluster: Cluster, caplog: pytest.LogCaptureFixture
-) -> None:
-    with cluster.spawn(SLEEP), cluster.faults(Loss(0.5)):
-        assert [type(one) for one in cluster.run.rules] == [Loss]
-        assert "what spawned programs send (sleep)" in caplog.text
-        with cluster.spawn(SLEEP):
-            assert "send (sleep, sleep)" in caplog.text
-        caplog.clear()
+def test_only_an_exempt_program_starts_under_faults(cluster: Cluster) -> None:
+    with cluster.faults(Loss(0.5)):
+        with pytest.raises(ClusterError, match=r"spawned programs send \(sleep\)"):
+            cluster.spawn(SLEEP)
         assert cluster.spawn(["true"], exempt=True).wait(30) == 0
-        assert not caplog.text

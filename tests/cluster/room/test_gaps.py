@@ -28,7 +28,6 @@ from tests.cluster.room.relay import Relay
 pytestmark = [
     pytest.mark.sockets,
     pytest.mark.slow,
-    pytest.mark.usefixtures("classes_by_value"),
 ]
 
 

@@ -38,7 +38,6 @@ from tests.support.sizes import large
 pytestmark = [
     pytest.mark.sockets,
     pytest.mark.slow,
-    pytest.mark.usefixtures("classes_by_value"),
 ]
 
 

@@ -41,8 +41,6 @@ from tests.classroom.labs.solved_classes import solved
 from tests.cluster.room.hall import RawGuest, hall_of
 from tests.cluster.room.machine import Loops, Machine, Noted, open_room, read_room
 
-pytestmark = pytest.mark.usefixtures("classes_by_value")
-
 KADEMLIA = textbook.Kademlia
 
 

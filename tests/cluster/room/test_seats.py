@@ -22,7 +22,6 @@ from tests.cluster.room.hall import hall_of
 pytestmark = [
     pytest.mark.sockets,
     pytest.mark.slow,
-    pytest.mark.usefixtures("classes_by_value"),
 ]
 
 

@@ -94,7 +94,7 @@ def test_a_patch_that_workers_lack_holds_for_all_seeds(monkeypatch, capsys):
 
 def test_a_trial_that_cannot_be_pickled_runs_in_one_process(monkeypatch, capsys):
     monkeypatch.setattr("p2pkit.harness.trials.trial.MIN_PARALLEL_S", 0)
-    lock = threading.Lock()
+    numbers = (n for n in [1])
 
-    assert Trial(Local, CALLS, [lambda _: not lock.locked()]).seeds(3, processes=2)
+    assert Trial(Local, CALLS, [lambda _: numbers is not None]).seeds(3, processes=2)
     assert capsys.readouterr().out.count("run in one process") == 1

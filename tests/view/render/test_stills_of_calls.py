@@ -19,8 +19,6 @@ from p2pkit.textbook.description import UNREACHED
 from p2pkit.textbook.guides.search import HOLDER, REACHED, SEARCHER
 from p2pkit.view import still
 
-pytestmark = pytest.mark.usefixtures("classes_by_value")
-
 REAL = {"processes": 2, "seed": 1, "progress": "none"}
 VIRTUAL = {"carrier": "virtual", "progress": "none"}
 

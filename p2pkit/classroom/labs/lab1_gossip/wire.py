@@ -10,6 +10,7 @@ from msgspec import Meta
 from p2pkit.classroom.labs._protocol import LabProtocol, TracingContext
 from p2pkit.core import (
     Address,
+    Contact,
     Dropped,
     Event,
     Heard,
@@ -88,7 +89,7 @@ class _RumorTracing(TracingContext):
     mistake of the student's.
     """
 
-    def send(self, to: Address, message: Any) -> None:
+    def send(self, to: Address | Contact, message: Any) -> None:
         is_digest = isinstance(message, Digest) and isinstance(message.rumors, Sized)
         if is_digest and len(message.rumors) > MAX_IDS:
             what = f"a Digest of more than {MAX_IDS} rumors"

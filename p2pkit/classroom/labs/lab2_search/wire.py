@@ -7,6 +7,7 @@ from msgspec import Meta
 from p2pkit.classroom.labs._protocol import LabProtocol, TracingContext
 from p2pkit.core import (
     Address,
+    Contact,
     Context,
     Event,
     Heard,
@@ -74,7 +75,7 @@ class Config(Settings, frozen=True, kw_only=True):
 class _SearchTracing(TracingContext):
     """Reports where each query or walker starts, and where it arrives."""
 
-    def send(self, to: Address, message: Any) -> None:
+    def send(self, to: Address | Contact, message: Any) -> None:
         if (
             self.sender is None
             and isinstance(message, Query | Walk)

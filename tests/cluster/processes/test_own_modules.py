@@ -1,0 +1,258 @@
+"""Other processes run the user's modules, and her patches, as they are in memory."""
+
+import importlib
+import logging
+import sys
+from pathlib import Path
+
+import pytest
+
+from p2pkit import Cluster
+from p2pkit.core import ClusterError
+from p2pkit.harness import SweepError, sweep
+from p2pkit.observe import _library_objects
+
+pytestmark = [pytest.mark.sockets, pytest.mark.slow]
+
+PEER = """
+from p2pkit.core import Message, MsgpackCodec, Protocol
+
+class Hello(Message, frozen=True):
+    pass
+
+class Base(Protocol):
+    codec = MsgpackCodec(Hello)
+
+    def receive(self, sender, message):
+        pass
+
+class Peer(Base):
+    def answer(self, *args):
+        return answer(*args)
+"""
+
+
+@pytest.fixture
+def load(tmp_path, monkeypatch):
+    """Return a function that writes files, and imports the module `mine`."""
+    monkeypatch.syspath_prepend(tmp_path)
+    monkeypatch.syspath_prepend(tmp_path / "site-packages")
+
+    def load(source, files=None):
+        for name, text in {"mine.py": PEER + source, **(files or {})}.items():
+            (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+            (tmp_path / name).write_text(text)
+        importlib.invalidate_caches()
+        return importlib.import_module("mine")
+
+    yield load
+    for name in list(sys.modules):
+        if name.partition(".")[0] in ("mine", "tools", "late", "tinylib"):
+            del sys.modules[name]
+    _library_objects._libraries.cache_clear()  # it expects that modules stay
+
+
+def answer_of(mine, *args):
+    with Cluster(mine.Peer, 1) as cluster:
+        return cluster[0].answer(*args)
+
+
+@pytest.mark.parametrize(
+    "source",
+    [
+        "import tools\ndef answer(): return tools.PARAMS",
+        "from tools import PARAMS\ndef answer(): return PARAMS",
+        "from tools import read\ndef answer(): return read()",
+        "import tools\ndef answer(): return getattr(tools, 'PAR' + 'AMS')",
+        "from tools import PARAMS\ndef answer(): return globals()['PAR' + 'AMS']",
+        "def answer():\n    from tools import PARAMS\n    return PARAMS",
+        "from importlib import import_module\n"
+        "def answer(): return import_module('tools').PARAMS",
+        "def answer():\n    import late\n    return late.PARAMS",
+    ],
+)
+def test_nodes_see_a_changed_dict_however_they_reach_it(load, source):
+    tools = "PARAMS = {'fanout': 2}\ndef read(): return PARAMS"
+    mine = load(source, {"tools.py": tools, "late.py": "from tools import PARAMS"})
+    importlib.import_module("tools").PARAMS["fanout"] = 5
+
+    assert answer_of(mine) == {"fanout": 5}
+
+
+@pytest.mark.parametrize("init", [{}, {"tools/__init__.py": "from . import inner"}])
+def test_nodes_see_a_change_inside_a_package(load, init):
+    source = "import tools.inner\ndef answer(): return tools.inner.DELAYS"
+    mine = load(source, {"tools/inner.py": "DELAYS = [1]", **init})
+    mine.tools.inner.DELAYS.append(2)
+
+    assert answer_of(mine) == [1, 2]
+
+
+RESOURCES = """
+import logging, pickle, sqlite3, struct, threading, dataclasses
+import msgspec
+
+LOCK, REENTRANT, READY = threading.Lock(), threading.RLock(), threading.Event()
+LOG = logging.getLogger("mine")
+HEADER = struct.Struct("!H")
+DECODER = msgspec.json.Decoder(set[int])
+DB = sqlite3.connect(":memory:")
+
+def store():
+    DB.execute("select 1")
+
+class Store:
+    db = DB
+
+class Handler:
+    kinds = []
+    def __init_subclass__(cls, *, tag):
+        Handler.kinds.append((tag, cls))
+
+class Greet(Handler, tag="greet"):
+    pass
+
+@dataclasses.dataclass
+class Entry:
+    key: str
+
+def answer(entry):
+    with LOCK, REENTRANT:
+        READY.set()
+        tags = [tag for tag, _ in globals()["Handler"].kinds]
+        stored = pickle.loads(pickle.dumps(entry))
+        return HEADER.pack(1), DECODER.decode(b"[1]"), tags, stored, LOG.name
+"""
+
+
+def test_ordinary_globals_work_beside_one_that_cannot_be_copied(load):
+    mine = load(RESOURCES)
+    mine.HEADER = mine.struct.Struct("!I")
+    entry = mine.Entry("k")
+
+    assert answer_of(mine, entry) == (b"\0\0\0\1", {1}, ["greet"], entry, "mine")
+    mine.DB.close()
+
+
+@pytest.mark.parametrize(
+    "source",
+    [
+        "import tools\ndef answer(): return tools.STATE",
+        "from tools import read\ndef answer(): return read()",
+    ],
+)
+def test_a_value_that_cannot_be_copied_is_named_with_its_module(load, source):
+    tools = "STATE = {'next': (n for n in [1])}\ndef read(): return STATE"
+    mine = load(source, {"tools.py": tools})
+
+    with pytest.raises(ClusterError, match=r"tools\.STATE|'STATE' of the module tools"):
+        answer_of(mine)
+
+
+def test_a_module_that_only_an_argument_names_is_not_read_from_its_file(load):
+    source = "def answer(name):\n    try: __import__(name)\n"
+    source += "    except ImportError as error: return str(error)"
+    mine = load(source, {"tools.py": ""})
+    importlib.import_module("tools")
+
+    assert "write import tools" in answer_of(mine, "tools")
+
+
+def test_a_long_chain_of_functions_arrives(load):
+    chain = "".join(f"def f{n}(): return f{n + 1}\n" for n in range(2000))
+    source = "def answer():\n    f = f0\n    while callable(f): f = f()\n    return f\n"
+
+    assert answer_of(load(source + chain + "f2000 = 7")) == 7
+
+
+def test_logs_and_errors_of_a_node_reach_the_caller(load, caplog, capsys):
+    mine = load(
+        "import logging, sys\n"
+        "def answer():\n"
+        "    logging.getLogger('mine').debug('hidden')\n"
+        "    logging.getLogger('mine').info('%d peers', 3)\n"
+        "    print('damaged', file=sys.stderr)\n"
+    )
+    caplog.set_level(logging.INFO, "mine")
+
+    answer_of(mine)
+
+    assert caplog.record_tuples == [("mine", logging.INFO, "3 peers")]
+    assert capsys.readouterr().err == "damaged\n"
+
+
+LIBRARY = {
+    "site-packages/tinylib/__init__.py": "from tinylib.inner import total",
+    "site-packages/tinylib/inner.py": """
+LIMIT = 1
+OPTIONS = {"extra": 0}
+_RETRIES = 0
+is_ready = False
+
+class Server:
+    alpha = 0
+
+def bonus():
+    return 0
+
+def total():
+    global is_ready, table
+    if not is_ready:
+        is_ready, table = True, [0]
+    return LIMIT + OPTIONS["extra"] + _RETRIES + Server.alpha + bonus() + table[0]
+""",
+}
+USES_LIBRARY = "from tinylib import total\ndef answer(seed=0, x=0): return total()"
+PATCHES = [
+    "inner.LIMIT = 11",
+    "inner.OPTIONS['extra'] = 10",
+    "inner._RETRIES = 10",
+    "inner.Server.alpha = 10",
+    "old = inner.bonus; inner.bonus = lambda: old() + 10",
+]
+
+
+def patch(code):
+    exec(code, {"__name__": "__main__", "inner": sys.modules["tinylib.inner"]})
+
+
+def test_patches_of_a_library_reach_hosts_and_its_state_does_not(load):
+    mine = load(USES_LIBRARY, LIBRARY)
+    for code in PATCHES:
+        patch(code)
+
+    assert mine.answer() == answer_of(mine) == 51
+
+
+@pytest.mark.parametrize("code", [PATCHES[0], PATCHES[-1]])
+def test_a_sweep_and_its_cache_follow_a_patch(load, tmp_path, code):
+    mine = load(USES_LIBRARY, LIBRARY)
+
+    def result():
+        table = sweep(mine.answer, {"x": [0]}, 1, cache=tmp_path / "cache")
+        stamps = [file.stat().st_ino for file in Path(tmp_path, "cache").iterdir()]
+        return table["result"][0], stamps
+
+    first = result()
+    assert result() == first
+    patch(code)
+
+    assert (first[0], result()[0]) == (1, 11)
+
+
+def test_a_sweep_names_a_patch_that_cannot_be_copied(load):
+    mine = load(USES_LIBRARY, LIBRARY)
+    patch("numbers = (n for n in [1]); inner.bonus = lambda: next(numbers)")
+
+    with pytest.raises(ClusterError, match="numbers"):
+        sweep(mine.answer, {"x": [0]}, 1)
+
+
+def test_a_sweep_refuses_to_draw_the_same_numbers_for_all_seeds(load):
+    mine = load(
+        "import random\nRNG = random.Random(1)\n"
+        "def answer(seed, draws): return RNG.random() if draws else seed"
+    )
+
+    with pytest.raises(SweepError, match=r"2 of 4 cells(?s:.*)make it inside"):
+        sweep(mine.answer, {"draws": [False, True]}, 2)
