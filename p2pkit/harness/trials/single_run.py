@@ -494,6 +494,9 @@ def _make_cluster(
     options |= {"seed": case.seed, **trial.settings}
     if carrier != "virtual":
         options["carrier"] = carrier
+    elif case.odd and not options.keys() & {"port", "cluster_port", "addresses"}:
+        (_, port), *_ = case.odd[0]  # another release's seed chose another port
+        options["port"] = port
     options = unambiguous(Cluster.__init__, trial.protocol, options)
     return Cluster(trial.protocol, case.nodes, **options), book
 

@@ -245,20 +245,15 @@ def test_the_fingerprint_ignores_the_state_of_global_generators():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    ("make", "result", "warnings"),
-    [
-        ("random.Random()", "rng.random() + seed", ["made outside"]),
-        ("numpy.random.default_rng(1)", "rng.random()", ["made outside", "same res"]),
-    ],
-)
-def test_warns_of_draws_that_ignore_the_seed(make, result, warnings, caplog):
-    run = notebook(f"import random, numpy\nrng = {make}\nrun = lambda seed: {result}")
+@pytest.mark.parametrize("make", ["random.Random()", "numpy.random.default_rng(1)"])
+def test_draws_that_ignore_the_seed_are_refused(make):
+    run = notebook(
+        f"import random, numpy\nrng = {make}\nrun = lambda seed: rng.random()"
+    )
 
-    table = sweep(run, {}, 2, workers=1)
-
-    assert table.result[0] == run(0)
-    assert all(x in text for x, text in zip(warnings, caplog.messages, strict=True))
+    with pytest.raises(SweepError, match="made outside"):
+        sweep(run, {}, 2, workers=1)
+    assert sweep(run, {}, 1, workers=1).result[0] == run(0)
 
 
 def test_intervals_are_students_t_over_the_means_of_seeds():
