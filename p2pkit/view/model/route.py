@@ -117,10 +117,8 @@ def route_of(story: Story, nodes: int = 0) -> Route:
             if sent.leads or sent.drawn_role not in ("wasted", "other")
         ]
     chosen = sorted(chosen[:MAX_LINES], key=lambda message: message.number)
-    is_numbered = len(chosen) <= MAX_NUMBERED
+    is_numbered = _is_numbered(story, len(chosen))
     arrows = [_arrow(message, is_numbered) for message in chosen]
-    if story.may_have_more_hops:
-        arrows = [arrow._replace(label="") for arrow in arrows]
     if nodes > MAX_NODES_IN_FRONT or len(arrows) > MAX_REPEATS:
         arrows = _with_result_in_front(arrows)
     fills = {
@@ -139,6 +137,10 @@ def route_of(story: Story, nodes: int = 0) -> Route:
     named = list(dict.fromkeys(named))
     outsider = story.origin if story.is_attack else ""
     return Route(arrows, fills | ends, list(ends), named, legend, note, outsider)
+
+
+def _is_numbered(story: Story, arrows: int) -> bool:
+    return arrows <= MAX_NUMBERED and not story.may_have_more_hops
 
 
 def _arrow(message: StoryMessage, is_numbered: bool) -> Arrow:
