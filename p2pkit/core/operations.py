@@ -6,6 +6,7 @@ from collections.abc import Callable, Generator
 from itertools import count
 from typing import Generic, Self, TypeVar
 
+from p2pkit.core.addresses import Id
 from p2pkit.core.errors import P2PError
 from p2pkit.core.events import Finished, Step
 
@@ -96,7 +97,8 @@ class Operation(Generic[T]):
         ok = self.error is None
         why = str(self.error or "")
         call = self.number, self.verb, self.target
-        is_empty = ok and is_miss(self._result)
+        is_key = isinstance(self._result, Id)
+        is_empty = ok and (is_key or is_miss(self._result))
         return Finished(*call, ok, self.began_s, self.steps, why, is_empty)
 
 

@@ -92,6 +92,7 @@ def _tell_operation(story: Story, finished: Finished, hops: Sequence[Hop]) -> No
     answered = (sent for sent, hop in zip(story.messages, hops, strict=True) if hop.ok)
     mark_firsts(answered, story.origin)
     story.is_lower_bound = story.may_have_more_hops
+    story.has_open_requests = story.reached < len({hop.target for hop in hops})
     if story.title != "lookup":  # the steps lack what followed, such as a put's stores
         story.title = f"lookup for {story.title}"
     story.sentence = sentence_of(story)

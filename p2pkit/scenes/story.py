@@ -122,6 +122,7 @@ class Story(Struct, kw_only=True):
     is_storm: bool = False  # nodes go on and on forwarding what they have seen
     is_complete: bool = True
     is_lower_bound: bool = False
+    has_open_requests: bool = False  # its events do not tell whether they arrived
     may_have_more_hops: bool = False  # its events leave some hops open
 
     @property

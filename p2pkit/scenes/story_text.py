@@ -222,10 +222,8 @@ def _reach(story: Story, until: str) -> str:
         return "sent no message"
     if not story.forward:
         return f"sent {counted(len(story.messages), 'message')}"
-    asked = {message.target for message in story.forward}
-    is_traced = not story.cost.parts and not story.is_lower_bound
-    if is_traced and story.route == "requests" and story.reached < len(asked):
-        # A trace cannot tell whether a request without a reply has arrived.
+    if story.has_open_requests and not story.may_have_more_hops:
+        asked = {message.target for message in story.forward}
         hops = counted(max(message.hop for message in story.forward), "hop")
         return f"asked {len(asked):,} of {counted(story.others, 'other')} in {hops}"
     may_be_more = story.is_lower_bound and story.reached < story.others and not until

@@ -9,14 +9,14 @@ from __future__ import annotations
 
 import statistics
 from collections import Counter
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator
 from math import isnan
 from typing import TYPE_CHECKING, Any, TypeGuard
 
 from p2pkit.core import Counters, LocalProtocolError, Record, validate
 from p2pkit.core.libraries import load as load_module
 from p2pkit.core.trace import Trace
-from p2pkit.observe.paths import RESULTLESS, operations, result_hops
+from p2pkit.observe.paths import operations, result_hops
 from p2pkit.view import series
 from p2pkit.view.model.picture import MESSAGE_COLORS, message_colors
 from p2pkit.view.text import escape_mathtext
@@ -52,10 +52,8 @@ def hops(
     LocalProtocolError
         If a trace does not know the hops, as when nodes pass a query on.
     """
-    end = "the node that gave the result"
     if _is_trace(trace):
         values = result_hops(trace, verb)
-        end = "the last node that the lookup reached" if verb in RESULTLESS else end
     else:
         values = _column(trace, verb, "result_hops")
     counts = Counter(int(value) for value in values if value is not None)
@@ -64,23 +62,23 @@ def hops(
     ticker = load_module("matplotlib.ticker", "view")
     for axis in (ax.xaxis, ax.yaxis):
         axis.set_major_locator(ticker.MaxNLocator(integer=True, min_n_ticks=1))
-    ax.set(xlabel=f"hops to {end}", ylabel=_calls_label(verb))
+    ax.set(xlabel="hops to the node that gave the result", ylabel=_calls_label(verb))
     left_out = len(values) - counts.total()
     remark = (
         f"; {left_out:,} left out: no result, or no known source" if left_out else ""
     )
     ax.set_title(f"Hops (n = {counts.total():,}{remark})")
     if left_out and not counts:
-        advice = 'For how far these calls went,\nplot cost.calls()["hops"].'
+        advice = "For how far these calls went, use measure_cost, and then\n"
+        advice += "cost.calls().hops.plot.hist()"
         ax.text(0.5, 0.5, advice, ha="center", va="center", transform=ax.transAxes)
     return ax
 
 
 def _is_trace(source: object) -> TypeGuard[Iterable[Record]]:
-    is_table = hasattr(source, "columns")
-    return isinstance(source, Iterable) and not (
-        is_table or isinstance(source, Mapping)
-    )
+    if isinstance(source, list | tuple):
+        return all(isinstance(item, Record) for item in source)
+    return isinstance(source, Trace | Iterator)
 
 
 def _column(source: Any, verb: str | None, name: str) -> list[Any]:

@@ -276,11 +276,12 @@ def test_a_put_or_a_join_has_hops_but_no_result(kind):
         table = cost.calls()
 
         assert drawn_hops(cluster.trace) == drawn_hops(table) == [table.result_hops[1]]
-        assert drawn_hops(cluster.trace, "put") == [table.hops[0]]
-        with pytest.raises(LocalProtocolError, match="measure_cost"):
-            drawn_hops(cluster.trace, "publish")
-        with pytest.raises(LocalProtocolError, match="one result of measure_cost"):
-            drawn_hops({"DHT": cost})
+        assert drawn_hops(cluster.trace, "put") == drawn_hops(cost, "put") == []
+        with pytest.raises(LocalProtocolError, match="no finished call of gte"):
+            drawn_hops(cluster.trace, "gte")
+        for source in {"DHT": cost}, [cost], table.hops:
+            with pytest.raises(LocalProtocolError, match="one result of measure_cost"):
+                drawn_hops(source)
 
 
 def test_the_table_the_sentence_and_the_plots_of_a_flood_agree():

@@ -116,8 +116,8 @@ def test_the_sentence_has_the_counters_numbers_or_says_what_it_leaves_out(seeds)
         lost -= Counter(note[1:3] for note in received)
 
         assert len(story.messages) == len(sent)
-        assert len(received) <= story.cost.packets <= len(sent)
-        assert (story.cost.packets < len(sent)) == bool(story.cost.dropped_bytes)
+        dropped = sum(message.loss not in ("", "down") for message in story.messages)
+        assert story.cost.packets == len(sent) - dropped
         check_route(story, steps, result)
         check_losses(story.sentence, lost, len(sent), reason_of)
         if repeats := numbers(r"(\d+) of (\d+) Step messages? went", story.sentence):

@@ -32,7 +32,7 @@ from p2pkit.core import (
     require_payload,
 )
 from p2pkit.core.delivery import next_hop, require_topic
-from p2pkit.core.events import Relayed
+from p2pkit.core.events import PassedOn
 from p2pkit.protocols._saved import load
 from p2pkit.protocols._seen import Seen
 from p2pkit.protocols.hyparview.messages import codec_with
@@ -135,7 +135,7 @@ class Trees:
         if message.topic in self.topics:
             self.ctx.emit(Delivered(number, sender, message.hops, message.topic))
         else:
-            self.ctx.emit(Relayed(number, sender, message.hops))
+            self.ctx.emit(PassedOn(number, sender, message.hops))
 
     def check_missing_limit(self) -> None:
         """Raise `RemoteProtocolError` if `max_missing` messages are missing."""

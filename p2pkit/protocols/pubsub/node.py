@@ -33,7 +33,7 @@ from p2pkit.core import (
     require_payload,
 )
 from p2pkit.core.delivery import require_topic
-from p2pkit.core.events import Relayed
+from p2pkit.core.events import PassedOn
 from p2pkit.protocols._saved import load
 from p2pkit.protocols._seen import Seen
 from p2pkit.protocols.pubsub import messages as m
@@ -117,7 +117,7 @@ class PubSub(Protocol):
         if topic in self.topics.subscribed:
             self.ctx.emit(Delivered(number, None, topic=topic))
         else:
-            self.ctx.emit(Relayed(number, None))
+            self.ctx.emit(PassedOn(number, None))
         self.spread(number, m.Publish(topic, nonce, 1, payload), None)
         return number
 
