@@ -1,13 +1,12 @@
 """Attack metrics, computed from the results of honest nodes' latest calls."""
 
 from collections import deque
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Sequence
 from typing import Any
 
 import msgspec
 
-from p2pkit.core import Contact
-from p2pkit.observe.calls import Call
+from p2pkit.core import Contact, Recent
 
 ATTACKER = "attacker"
 """The role under which every picture shows a node added by `Cluster.add_attackers`."""
@@ -19,8 +18,11 @@ VICTIM = "victim"
 READ_WINDOW = 20
 LOOKUP_WINDOW = 5
 
-MEASURED_METHODS = frozenset({"get", "lookup"})
-"""The methods whose results are measured."""
+MEASURED_METHODS = frozenset({"get", "lookup", "put"})
+"""The methods whose results are measured; a put says what a get should return."""
+
+MAX_KEYS = 100_000
+"""Maximum keys whose values are remembered; the oldest are forgotten."""
 
 
 class Meter(msgspec.Struct, frozen=True):
@@ -32,42 +34,32 @@ class Meter(msgspec.Struct, frozen=True):
     is_harm: bool = False  # whether a larger share is worse
 
 
-def _leaves(value: Any) -> Iterator[Any]:
-    """Yield the texts and numbers in a value; a string counts as its bytes."""
-    match value:
-        case str():
-            yield value.encode(errors="replace")
-        case bytes() | int() | float():
-            yield value
-        case bytearray():
-            yield bytes(value)
-        case msgspec.Struct():
-            yield from _leaves(msgspec.structs.astuple(value))
-        case Mapping():
-            yield from _leaves(list(value.values()))
-        case list() | tuple() | set() | frozenset():
-            for item in value:
-                yield from _leaves(item)
+def _text(value: Any) -> bytes | None:
+    """Return a string or bytes as bytes; None for any other value."""
+    value = value.encode(errors="replace") if isinstance(value, str) else value
+    return value if isinstance(value, bytes) else None
 
 
-class Writes:
-    """The arguments of honest nodes' calls, against which a read is checked."""
+class Puts:
+    """The texts that honest nodes were asked to `put`, by key."""
 
     def __init__(self) -> None:
-        self.is_started = False
-        self._values: set[Any] = set()
+        self.has_history = False  # the puts from before the attack have been added
+        self._texts = Recent[Any, set[bytes | None]](MAX_KEYS)
 
-    def add(self, calls: Iterable[Call]) -> None:
-        """Note the arguments of all calls that are not measured themselves."""
-        self.is_started = True
-        for call in calls:
-            if call.verb not in MEASURED_METHODS:
-                self._values.update(_leaves(call.args))
+    def add(self, args: Sequence[Any], result: Any = None) -> None:
+        """Note a ``put(key, value)``, or a ``put(value)`` that has returned its key."""
+        key = result if len(args) == 1 else next(iter(args), None)
+        if len(args) in (1, 2) and isinstance(key, int | str | bytes):
+            texts = self._texts.get(key, set())
+            texts.add(_text(args[-1]))
+            self._texts.put(key, texts)
 
-    def is_forged(self, result: Any, key: Any) -> bool:
-        """Return whether values were written, and a read has returned none of them."""
-        returned = set(_leaves(result)).difference(_leaves(key))
-        return bool(returned and self._values) and returned.isdisjoint(self._values)
+    def is_forged(self, args: Sequence[Any], result: Any) -> bool:
+        """Return whether a ``get(key)`` gave a text other than those put there."""
+        has_key = bool(args) and isinstance(args[0], int | str | bytes)
+        texts = self._texts.get(args[0], {None}) if has_key else {None}
+        return None not in texts and _text(result) not in {None, *texts}
 
 
 class AttackMeters:
@@ -81,16 +73,18 @@ class AttackMeters:
         self.is_on = False
         self.attackers: set[int] = set()
         self.status: dict[str, str] = {}
-        self.writes = Writes()
+        self.puts = Puts()
         self._reads: deque[str] = deque(maxlen=READ_WINDOW)
         self._found: deque[list[bool]] = deque(maxlen=LOOKUP_WINDOW)
 
     def record(self, verb: str, result: Any, args: Any = ()) -> None:
-        """Record an honest node's get or lookup result; None if absent or failed."""
-        if verb == "get" and result is None:
+        """Record an honest node's result; None if absent or failed."""
+        if verb == "put":
+            self.puts.add(args, result)
+        elif verb == "get" and result is None:
             self._reads.append("missing")
         elif verb == "get":
-            is_forged = self.writes.is_forged(result, args)
+            is_forged = self.puts.is_forged(args, result)
             self._reads.append("forged" if is_forged else "found")
         elif isinstance(result, list) and all(
             isinstance(contact, Contact) for contact in result
@@ -109,8 +103,8 @@ class AttackMeters:
             )
         if reads := self._reads:
             found = reads.count("found")
-            text = f"{found} of the last {len(reads)} reads found the value"
+            text = f"{found} of the last {len(reads)} reads found a value"
             if forged := reads.count("forged"):
-                text += f"; {forged} returned one that no honest node wrote"
+                text += f"; {forged} more returned one that was never put"
             meters.append(Meter("Read success", text, found / len(reads)))
         return (*meters, *(Meter(*line) for line in self.status.items()))

@@ -21,10 +21,13 @@ class Store(Protocol):
     codec = MsgpackCodec(Ask, Tell)
     value = ""
 
-    def put(self, value):
+    def put(self, key, value):
         self.value = value
 
-    def get(self, peer):
+    def post(self, author, text):
+        self.value = f"{author}: {text}"
+
+    def get(self, key, peer):
         self.reading = Operation("get")
         self.ctx.send(peer, Ask())
         return self.reading
@@ -42,13 +45,24 @@ class Forger(Store):
 
 def test_a_read_of_a_forged_value_is_no_success():
     with Cluster(Store, 3, carrier="virtual", seed=7) as cluster:
-        cluster[0].put("true")
+        cluster[0].put("key", "true")
         [forger] = cluster.add_attackers(Forger, 1)
         peers = [cluster[0], forger, forger, forger]
-        values = [cluster[1].get(peer.address) for peer in peers]
+        values = [cluster[1].get("key", peer.address) for peer in peers]
         [meter] = cluster.run.frame_builder.read_meters()
 
     assert meter.share == values.count("true") / len(values) == 0.25
+
+
+def test_a_read_of_a_value_that_a_node_has_derived_is_a_success():
+    with Cluster(Store, 3, carrier="virtual", seed=7) as cluster:
+        cluster[0].post("ann", "hello")
+        cluster[2].put("another key", "true")
+        cluster.add_attackers(Forger, 1)
+        assert cluster[1].get("key", cluster[0].address) == "ann: hello"
+        [meter] = cluster.run.frame_builder.read_meters()
+
+    assert meter.share == 1
 
 
 def test_a_sentence_names_a_cut_link_and_says_how_long_an_action_took():

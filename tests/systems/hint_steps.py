@@ -233,7 +233,7 @@ def _(user):
 
 @hints("rumor", "Publish a rumor", "Add 30 % packet loss")
 def _(user):
-    user.let_workload_end()
+    user.isolate_picture()
     for text, loss in (("hello", 0), ("hello 2", 0.3)):
         user.do("loss", value=loss)
         said = user.act("publish", "n03")
@@ -281,7 +281,7 @@ def _(user):
 @hints("central-index", "Select n00", "Share a file", "Kill n00")
 def _(user):
     assert len(user.table("n00", "Index")) == 15
-    user.let_workload_end()
+    user.isolate_picture()
     user.act("share", "n01", name="rare")
     assert "from n01" in user.act("download", "n02", words="rare")
     user.do("kill", node="n00")
@@ -294,7 +294,7 @@ def cost(user):
 
 @hints("gnutella", "Search for birch", "Search with the strategy walk", "Share a file")
 def _(user):
-    user.let_workload_end()
+    user.isolate_picture()
     unreached = []
     for ttl in "123":
         user.act("search", "n03", ttl=ttl)
@@ -309,32 +309,28 @@ def _(user):
     )
 
 
-def assert_likely(user, holds):
-    """Check a claim about averages only where the seed decides the run."""
-    assert holds or not user.cluster.run.is_virtual
-
-
-def walking_s(user, walkers, words="birch"):
-    """Return the time of several walks, since a single one may be lucky."""
-    total_s = 0.0
-    for node in ("n00", "n06", "n10", "n14", "n20", "n22", "n27", "n30"):
-        user.act("walk", node, walkers=walkers, words=words)
-        total_s += user.outcome.ended_s - user.outcome.began_s
-    return total_s
+def steps_to_hits(user, walkers, words="birch"):
+    """Return the steps of several walks until their first hits; one may be lucky."""
+    steps = 0
+    for node in ("n00", "n06", "n10", "n14", "n20", "n22", "n27", "n30") * 2:
+        assert "from n" in user.act("walk", node, walkers=walkers, words=words)
+        story = director(user.cluster).latest_report().story
+        steps += max(message.hop for message in story.messages if message.leads)
+    return steps
 
 
 @hints("random-walk", "Walk with 1 and with 8", "Share a file")
 def _(user):
-    user.let_workload_end()
-    common_s = walking_s(user, "8")
-    assert_likely(user, common_s < walking_s(user, "1"))
+    user.isolate_picture()
+    common = steps_to_hits(user, "8")
+    assert common < steps_to_hits(user, "1")
     user.act("share", "n31", name="rare")
-    assert_likely(user, walking_s(user, "8", "rare") > common_s)
+    assert steps_to_hits(user, "8", "rare") > common
 
 
 @hints("supernodes", "Run a dynamic query", "Kill an ultrapeer")
 def _(user):
-    user.let_workload_end()
+    user.isolate_picture()
     leaf, *others = user.colored("leaf")
     assert "the first hit came from n" in user.act("dynamic_query", leaf)
     assert sum(bool(user.looks[one].rings) for one in others) < len(others) / 2
@@ -347,7 +343,7 @@ def _(user):
 def _(user):
     for state in ("suspect", "dead", "alive"):
         user.until(lambda state=state: user.looks["n03"].sees["n11"] == state)
-    user.let_workload_end()
+    user.isolate_picture()
     user.do("link", a="n01", b="n02", cut=True)
     user.until(lambda: any(one[1] == "indirect" for one in user.trails), 30, 0.02)
     user.wait(10)
@@ -411,7 +407,7 @@ def _(user):
     def copies(kind):
         return getattr(user.cluster.counters_of(5), kind)["Publish"].messages
 
-    user.let_workload_end()
+    user.isolate_picture()
     before = copies("received")
     user.act("publish", "n03")
     user.wait(1)
@@ -424,7 +420,7 @@ def _(user):
 
 @hints("direct", "Publish a message", "Cut one of the publisher's")
 def _(user):
-    user.let_workload_end()
+    user.isolate_picture()
     user.act("publish", "n03")
     assert {one[0][0] for one in user.trails} == {"n03"}
     user.do("link", a="n03", b="n05", cut=True)
@@ -456,7 +452,7 @@ def _(user):
 
 @hints("textbook-chord", "Select a node and look", "Kill a node")
 def _(user):
-    user.let_workload_end()
+    user.isolate_picture()
     assert "found n" in user.act("lookup", "n03")
     story = director(user.cluster).latest_report().story
     route = ["n03", *(request.target for request in story.forward)]
@@ -482,7 +478,7 @@ def _(user):
 
 @hints("textbook-flooding", "Search for birch", "Share a file")
 def _(user):
-    user.let_workload_end()
+    user.isolate_picture()
     unreached = []
     for ttl in "123":
         user.act("search", "n03", ttl=ttl)
@@ -494,9 +490,9 @@ def _(user):
 
 @hints("textbook-random-walk", "Walk with 1 and with 8", "Share a file")
 def _(user):
-    user.let_workload_end()
-    common_s = walking_s(user, "8")
-    assert_likely(user, common_s < walking_s(user, "1"))
+    user.isolate_picture()
+    common = steps_to_hits(user, "8")
+    assert common < steps_to_hits(user, "1")
     user.act("share", "n31", name="rare")
-    assert_likely(user, common_s < walking_s(user, "8", "rare"))
+    assert common < steps_to_hits(user, "8", "rare")
     assert "from n31" in user.act("walk", "n00", walkers="32", words="rare")

@@ -120,8 +120,8 @@ class PageUser(User):
         else:
             self.visitor.tab.wait_for_timeout(1000 * seconds)
 
-    def let_workload_end(self):
-        """Leave the workload running, since the hint does not say to pause it."""
+    def isolate_picture(self):
+        """Do nothing: the page must show one call alone while the workload runs."""
 
     def act(self, action, node, ok=True, **values):
         text = super().act(action, node, ok, **values)

@@ -29,7 +29,7 @@ class User:
         self.do("work", on=False)
         self.wait(4)
 
-    def let_workload_end(self):
+    def isolate_picture(self):
         """Keep the workload out of the cluster's looks, as a view's picture does."""
         self.pause_workload()
 
@@ -43,7 +43,6 @@ class User:
         self.do("act", action=action, node=node, values=values)
         (outcome,) = self.until(lambda: ended, 90)
         listeners.pop()
-        self.outcome = outcome
         assert outcome.ok == ok, outcome.text
         return outcome.text
 

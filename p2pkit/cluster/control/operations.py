@@ -39,8 +39,8 @@ CALLS_PER_LOOP = 4
 PAUSE_S = 0.2
 """Wall-clock seconds without a call that end a loop."""
 
-MAX_VIRTUAL_PAUSES = 50
-"""How often in one loop as long a pause in virtual time has the next call followed."""
+MAX_VIRTUAL_PAUSES = 16
+"""Maximum further calls of a loop that are followed because virtual time has passed."""
 
 MAX_CANDIDATES = 16
 """Maximum calls that are followed although they have sent nothing yet."""
@@ -133,7 +133,7 @@ class LoopDetector:
         elif self._now() > self._returned_s + PAUSE_S:
             self._pauses += 1
             if self._pauses <= MAX_VIRTUAL_PAUSES:
-                self.note_fault()
+                self.follow_next_call()
         self.note_busy()
         self._returned_s = inf
         self._calls[verb] += 1
@@ -148,8 +148,8 @@ class LoopDetector:
         self.note_busy()
         self._returned_s = self._now()
 
-    def note_fault(self) -> None:
-        """Have one more call of each method followed, to show the fault's effect."""
+    def follow_next_call(self) -> None:
+        """Have one more call of each method followed, as to show a fault's effect."""
         for verb, count in list(self._calls.items()):
             self._calls[verb] = min(count, CALLS_PER_LOOP - 1)
 

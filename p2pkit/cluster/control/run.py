@@ -293,7 +293,7 @@ class ClusterRun:
 
     def apply_fault_plan(self) -> None:
         """Apply `rules` and `link` to every node."""
-        self.watching.operations.loops.note_fault()
+        self.watching.operations.loops.follow_next_call()
         replies = self.hosts.broadcast("plan", self._current_rules(), self.link)
         self.hosts.wait_for(replies)
 
@@ -621,9 +621,11 @@ class ClusterRun:
         reply = self.carrier.begin(node.host, "call", *command)
         self.history.record(call, reply)
         if self.frame_builder.meters.is_on and not node.is_attacker:
-            writes = self.frame_builder.meters.writes
-            unseen = [call] if writes.is_started else self.history
-            writes.add(x for x in unseen if not self.records[x.node].is_attacker)
+            puts = self.frame_builder.meters.puts
+            for seen in [call] if puts.has_history else self.history:
+                if seen.verb == "put" and not self.records[seen.node].is_attacker:
+                    puts.add(seen.args, seen.result if seen.outcome == "ok" else None)
+            puts.has_history = True
             self.frame_builder.measure(verb, call.args, reply)
         return reply
 
