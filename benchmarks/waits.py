@@ -3,7 +3,9 @@
 Work in one process costs processor time, and waiting for others costs wall time.
 """
 
+import os
 import re
+import subprocess
 import sys
 import tempfile
 import threading
@@ -11,11 +13,13 @@ import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import wait
 from functools import partial
+from pathlib import Path
 from typing import Any
 
 import psutil
 from jupyter_client.manager import run_kernel
 
+import p2pkit
 from benchmarks import (
     cluster_speed,
     converged_start,
@@ -98,6 +102,56 @@ def readme() -> Costs:
         kernel.execute_interactive("cluster.close()", timeout=120)
     assert results_s, "the README's cell did not print its value"
     yield "the README's cell until its result, s", results_s[0] - began_s
+
+
+OWN_MODULE = """
+from dataclasses import dataclass
+from p2pkit.core import Message, MsgpackCodec, Protocol
+import helpers
+
+@dataclass
+class Item:
+    number: int
+
+class Hello(Message, frozen=True):
+    pass
+
+class Mine(Protocol):
+    codec = MsgpackCodec(Hello)
+
+    def receive(self, sender, message):
+        pass
+
+    def look_up(self, item):
+        return type(item)(helpers.f7(item.number))
+"""
+OWN_PROGRAM = f"""
+import time, mine
+from p2pkit import Cluster
+Cluster(mine.Mine, 2, carrier="virtual").start().close()  # loads the kit
+began_s = time.perf_counter()
+with Cluster(mine.Mine, {NODES}) as cluster:
+    started_s = time.perf_counter()
+    for number in range({GETS}):
+        assert cluster[number % {NODES}].look_up(mine.Item(3)) == mine.Item(16)
+    print(started_s - began_s, time.perf_counter() - started_s)
+"""
+
+
+def own_module() -> Costs:
+    """Start and call a class whose module imports 2,000 functions and a large table."""
+    helpers = [f"def f{n}(key):\n    return TABLE[key] + {n}\n" for n in range(2000)]
+    helpers.append("TABLE = {key: key * key for key in range(100_000)}")
+    with tempfile.TemporaryDirectory() as folder:
+        Path(folder, "helpers.py").write_text("".join(helpers))
+        Path(folder, "mine.py").write_text(OWN_MODULE)
+        time.sleep(0.1)  # the release treats files that are older than Python apart
+        command = [sys.executable, "-c", OWN_PROGRAM]
+        env = os.environ | {"PYTHONPATH": str(Path(p2pkit.__file__).parents[1])}
+        output = subprocess.check_output(command, cwd=folder, env=env)
+    start_s, calls_s = map(float, output.split())
+    yield "a start with a large module of one's own, s", start_s
+    yield "a call with an object of that module, ms", 1000 * calls_s / GETS
 
 
 def _gets(cluster: Cluster, where: str, clock: Callable[[], float]) -> Costs:
@@ -258,7 +312,7 @@ def grade() -> Costs:
     yield "grading lab 0, s", took_s
 
 
-WAITING = readme, gets, failures, cost, frames, idle
+WAITING = readme, own_module, gets, failures, cost, frames, idle
 COMPUTING = picture, rewinding, converged, trial, table, grade
 PARTS = {part.__name__: part for part in WAITING + COMPUTING}
 

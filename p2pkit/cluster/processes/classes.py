@@ -42,6 +42,16 @@ _classes: WeakValueDictionary[str, type] = WeakValueDictionary()
 _unfilled: WeakSet[type] = WeakSet()
 
 
+def token_of(kind: type) -> str:
+    """Return the token of a class that has been pickled or received."""
+    return _tokens[kind]
+
+
+def find(token: str) -> type | None:
+    """Return the class of a token, if this process has it."""
+    return _classes.get(token)
+
+
 def reduce_received(kind: type) -> ReduceTuple:
     """Refer to a class that the other process already has."""
     return _class_by_token, (_tokens[kind],)

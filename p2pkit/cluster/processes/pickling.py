@@ -82,6 +82,7 @@ class Packer:
         self.classes: set[type] = set()
         self.variables: set[tuple[str, str]] = set()
         self._sent: set[type] = set()  # kept alive, because replies refer to them
+        self._class_pickles: dict[type, bytes] = {}
 
     def pack(self, value: Any, *, first: bool = False) -> bytes:
         """Return a pickle of `value` for `unpack`.
@@ -92,7 +93,7 @@ class Packer:
         """
         if _is_plain(value):
             return pickle.dumps(value)
-        pickler = Pickler(self, is_setup=first)
+        pickler = Pickler(self, is_setup=first, is_argument=not first)
         try:
             data = pickler.pack(value)
         except Exception as error:
@@ -108,6 +109,14 @@ class Packer:
             self.classes = pickler.classes
             self.variables = pickler.variables
         return data
+
+    def reduce_argument_class(self, kind: type) -> classes.ReduceTuple:
+        """Reduce the class of a call's argument; only the first call pickles it."""
+        if kind not in self._class_pickles:
+            pickler = Pickler(self)
+            self._class_pickles[kind] = pickler.pack(kind)
+            self._sent |= pickler.classes | pickler.spare_classes
+        return _load_class, (classes.token_of(kind), self._class_pickles[kind])
 
 
 def pack(value: Any) -> bytes:
@@ -167,13 +176,22 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
     """Pickles one value. Without `packer` it is a reply, which carries no modules.
 
     With `is_setup` the value is code and settings, which all nodes of a process share.
+    With `is_argument` it is one of many, whose classes repeat.
     """
 
-    def __init__(self, packer: Packer | None, *, is_setup: bool = False) -> None:
+    def __init__(
+        self,
+        packer: Packer | None,
+        *,
+        is_setup: bool = False,
+        is_argument: bool = False,
+    ) -> None:
         self._file = io.BytesIO()
         super().__init__(self._file)
         self._packer = packer
         self._is_setup = is_setup
+        self._is_argument = is_argument
+        self._instance_types: set[type] = set()
         self._ordinary_types: set[type] = set()  # their instances need no reducer
         self._copying: tuple[int, ...] = ()  # the libraries' objects that this is in
         self._copies: dict[int, _Copy] = {}  # one each, so that a cycle ends
@@ -335,6 +353,9 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
             return classes.reduce_received(value)
         home = getattr(value, "__module__", None) or "__main__"
         by_value = self._by_value(home)
+        is_data_class = isinstance(value, type) and value in self._instance_types
+        if by_value and self._is_argument and self._packer and is_data_class:
+            return self._packer.reduce_argument_class(value)
         if isinstance(value, (type, FunctionType)) and not is_dispatcher(value):
             return self._reduce_definition(value, home if by_value else "")
         if by_value or not is_global(value):
@@ -343,6 +364,7 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
 
     def _reduce_instance(self, value: Any) -> Any:
         kind = type(value)
+        self._instance_types.add(kind)
         if name := global_generator(value):
             return pkgutil.resolve_name, (name,)
         if kind in resources.REDUCERS and (self._is_setup or self._module_copies):
@@ -653,11 +675,17 @@ def _load(
         if isinstance(step, functools.partial):
             step()
     if is_setup:  # later pickles refer to its classes
-        _setup_classes.update(classes.received)
+        _kept_classes.update(classes.received)
     return value
 
 
-_setup_classes: set[type] = set()
+def _load_class(token: str, data: bytes) -> type:
+    kind: type = classes.find(token) or pickle.loads(data)
+    _kept_classes.add(kind)
+    return kind
+
+
+_kept_classes: set[type] = set()
 
 copied_generators: list[Any] = []
 """The random generators that this process has received with code and settings."""
