@@ -13,6 +13,7 @@ from math import inf
 from typing import TYPE_CHECKING, Any, cast, get_args, overload
 
 from p2pkit.core.canonical import canonical
+from p2pkit.core.errors import LocalProtocolError
 from p2pkit.core.events import Event, Finished, Record
 from p2pkit.core.libraries import load
 from p2pkit.core.trace_losses import IncompleteTrace, Losses
@@ -31,9 +32,10 @@ class Trace:
     ----------
     limit : int
         Maximum number of records kept, at least 1. Older ones are dropped; `let_go`
-        counts them, and `digest` still covers them. A query or a loop whose answer may
-        lack one of them raises `LocalProtocolError`. Recent records can always be read
-        from the end, as in ``trace[-10:]`` and ``trace.of(Finished)[-1]``.
+        counts them, and ``len``, indexes and `digest` still cover them. A query or a
+        loop whose answer may lack one of them raises `LocalProtocolError`. Recent
+        records can always be read from the end, as in ``trace[-10:]`` and
+        ``trace.of(Finished)[-1]``.
 
     Examples
     --------
@@ -88,7 +90,10 @@ class Trace:
         return found
 
     def since(self, count: int) -> list[Record]:
-        """Return the records that came after the first `count` ever appended."""
+        """Return the records that came after the trace had the length `count`."""
+        if self.let_go and count > self.let_go + len(self._records):
+            reason = f"the trace has had fewer than {count:,} records: pass len(trace)"
+            raise LocalProtocolError(reason)
         if count < self.let_go or count <= self._gap_at:
             raise self._error()
         return list(self._records)[max(0, count - self.let_go) :]
@@ -131,25 +136,35 @@ class Trace:
             raise self._error()
 
     def __len__(self) -> int:
-        return len(self._records)
+        return self.let_go + len(self._records)
+
+    def __bool__(self) -> bool:
+        return bool(self._records)
 
     @overload
     def __getitem__(self, index: int) -> Record: ...
     @overload
     def __getitem__(self, index: slice) -> list[Record]: ...
     def __getitem__(self, index: int | slice) -> Record | list[Record]:
-        if self.let_go and not _is_recent(index, len(self)):
+        positions = range(self.let_go + len(self._records))
+        if not isinstance(index, slice):
+            if positions[index] < self.let_go:
+                raise self._error()
+            return self._records[index if index < 0 else index - self.let_go]
+        wanted = positions[index]
+        if wanted and min(wanted[0], wanted[-1]) < max(self.let_go, self._gap_at):
             raise self._error()
-        return kept(self)[index] if isinstance(index, slice) else self._records[index]
+        records = kept(self)
+        return [records[position - self.let_go] for position in wanted]
 
     def __repr__(self) -> str:
         gone = f", {self.let_go:,} older discarded" if self.let_go else ""
-        return f"<Trace: {len(self):,} records{gone}>"
+        return f"<Trace: {len(self._records):,} records{gone}>"
 
     def _note_gap(self, losses: Losses) -> None:
         """Note records that a host process dropped, before the rest of their batch."""
         self._losses.merge(losses)
-        self._gap_at = self.let_go + len(self)
+        self._gap_at = len(self)
 
     def _error(self, what: str = "records") -> IncompleteTrace:
         remedy = f"pass Cluster a trace_limit= above {self.limit:,}"

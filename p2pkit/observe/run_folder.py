@@ -61,6 +61,11 @@ class _StoredTrace(Trace):
     gap = ""  # why records may be missing, if `let_go` does not count them all
     old_digest = ""  # of an old file, whose events may have other fields today
 
+    def __len__(self) -> int:
+        if self.gap:
+            raise self._error()
+        return super().__len__()
+
     def digest(self) -> str:
         """Return the run's digest; raise `ClusterError` if a record is missing."""
         gap = self.gap or (self.let_go and f"lacks {self.let_go:,} records")

@@ -165,7 +165,7 @@ def measure(cluster: Any, asker: int, text: str, **how: Any) -> Outcome:
     refuse_guest(cluster, TypeError)
     node = cluster[asker]
     before = cluster.snapshot().totals()
-    earlier = cluster.trace.let_go + len(cluster.trace)
+    earlier = len(cluster.trace)
     began_s = cluster.now()
     hits = node.search(text, **how)
     after = _wait_until_quiet(cluster)

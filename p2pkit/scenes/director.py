@@ -340,7 +340,7 @@ class Director:
         run = self._run
         number = self._started[purpose]
         trace = run.trace
-        first = run.trace.let_go + len(run.trace)
+        first = len(run.trace)
 
         rng = seeded(run.task.seed, purpose, number)
         records = partial(trace.since, first)

@@ -45,6 +45,11 @@ def test_an_attribute_cannot_be_set_on_a_handle():
         cluster[0].heard = 7
 
 
+def test_an_option_cannot_be_set_on_a_cluster():
+    with virtual() as cluster, pytest.raises(AttributeError, match="trace_limit="):
+        cluster.trace_limit = 10**6
+
+
 def test_a_method_that_a_handle_would_replace_is_refused():
     class Player(Greeter):
         def pause(self):

@@ -262,8 +262,8 @@ class RealCarrier:
         except Exception as error:  # pickling may raise anything
             reason = (
                 f"{kind.__name__} cannot be sent to the host processes: {error}. "
-                "Create files, sockets and similar objects in its __init__, so that "
-                "each node has its own"
+                "Keep only what it is made from, such as bytes or a file's name, and "
+                "create it in its __init__"
             )
             raise ClusterError(reason) from error
 

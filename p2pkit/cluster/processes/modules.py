@@ -15,7 +15,7 @@ import uuid
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from importlib import import_module
-from importlib.machinery import ModuleSpec, PathFinder
+from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
 from pathlib import Path
 from types import CodeType, FunctionType, ModuleType
 from typing import Any, NoReturn
@@ -135,7 +135,9 @@ def module_copy(
     vars(module).update(header)
     package, _, last = name.rpartition(".")
     if not is_own:
-        module.__spec__ = ModuleSpec(name, None, origin=header.get("__file__"))
+        file = header.get("__file__")
+        loader = SourceFileLoader(name, file) if file else None  # for a package's data
+        module.__spec__ = ModuleSpec(name, loader, origin=file)
         module.__spec__.submodule_search_locations = header.get("__path__")
         sys.modules[name] = _copies[name] = module
         parent = parent or (import_module(package) if package else None)

@@ -10,7 +10,6 @@ A function of a cell takes along only the globals that its code names, so ``eval
 
 import builtins
 import functools
-import importlib
 import io
 import linecache
 import operator
@@ -28,9 +27,14 @@ from typing import Any
 
 import cloudpickle  # type: ignore[import-untyped]  # ships no types
 
-from p2pkit.cluster.processes import classes, modules, patches, resources
+from p2pkit.cluster.processes import classes, modules, patches, resources, unpickling
+from p2pkit.cluster.processes.wrappers import (
+    WRAPPER_TYPES,
+    is_dispatcher,
+    reduce_wrapper,
+)
 from p2pkit.core import Id
-from p2pkit.core._inspect import aliased, get_annotations, substituted
+from p2pkit.core._inspect import get_annotations
 from p2pkit.core.task_methods import nested_code
 from p2pkit.observe import _library_objects
 from p2pkit.observe._library_objects import is_global
@@ -39,10 +43,7 @@ from p2pkit.protocols.registry import package_of
 
 unpack = pickle.loads
 
-LRU_CACHE_TYPE = type(functools.cache(int))
-_ALIAS_TYPE: Any = getattr(typing, "TypeAliasType", typing.NewType)  # since Python 3.12
-_WRAPPER_TYPES = LRU_CACHE_TYPE, typing.NewType, _ALIAS_TYPE
-_CODE_TYPES = type, FunctionType, ModuleType, *_WRAPPER_TYPES
+_CODE_TYPES = type, FunctionType, ModuleType, *WRAPPER_TYPES
 SKIPPED_GLOBALS = ("__builtins__", "__spec__", "__loader__", "__path__")
 _GLOBAL_GENERATORS = {"random": "_inst", "numpy.random.mtrand": "_rand"}
 _GENERATOR_TYPES = {"random": "Random", "numpy.random": "BitGenerator"}
@@ -116,7 +117,10 @@ class Packer:
             pickler = Pickler(self)
             self._class_pickles[kind] = pickler.pack(kind)
             self._sent |= pickler.classes | pickler.spare_classes
-        return _load_class, (classes.token_of(kind), self._class_pickles[kind])
+        return unpickling.load_class, (
+            classes.token_of(kind),
+            self._class_pickles[kind],
+        )
 
 
 def pack(value: Any) -> bytes:
@@ -225,7 +229,9 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
         if self._is_setup and self._packer and not self._packer.is_set_up:
             constants = self._dump_patches(self._packer.for_workers)
         if self._is_setup and self._generators:
-            self.dump(functools.partial(_note_generators, list(self._generators)))
+            self.dump(
+                functools.partial(unpickling.note_generators, list(self._generators))
+            )
         self.is_optional = True
         self._dump_pending()
         if self._names & _IMPORTS and self._packer:
@@ -240,7 +246,9 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
         if not (self._is_setup or self._functions or self._module_copies):
             return data
         parts = self._lines, constants, wanted, data
-        return pickle.dumps(Call(_load, modules.process_id(), self._is_setup, *parts))
+        return pickle.dumps(
+            Call(unpickling.load, modules.process_id(), self._is_setup, *parts)
+        )
 
     def _dump_pending(self) -> None:
         """Pickle what is pending, and the variables of modules that it needs."""
@@ -340,26 +348,26 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
         if isinstance(value, CodeType):
             # From 3.1.3 on, cloudpickle drops the file name, which tracebacks need.
             make, args = self.dispatch_table[CodeType](value)
-            return _with_filename, (Call(make, *args), value.co_filename)
+            return unpickling.with_filename, (Call(make, *args), value.co_filename)
         if isinstance(value, functools.cached_property):
             state = {"attrname": value.attrname}
             return functools.cached_property, (value.func,), state
         if isinstance(value, typing.ForwardRef):  # it may hold all of a cell's globals
             return typing.ForwardRef, (value.__forward_arg__,)
-        if not isinstance(value, (type, FunctionType, *_WRAPPER_TYPES)):
+        if not isinstance(value, (type, FunctionType, *WRAPPER_TYPES)):
             return self._reduce_instance(value)
         known = classes.received if self._packer is None else self._packer.classes
         if isinstance(value, type) and value in known:
             return classes.reduce_received(value)
         home = getattr(value, "__module__", None) or "__main__"
         by_value = self._by_value(home)
-        is_data_class = isinstance(value, type) and value in self._instance_types
-        if by_value and self._is_argument and self._packer and is_data_class:
-            return self._packer.reduce_argument_class(value)
+        packer = self._packer if by_value and self._is_argument else None
+        if packer and isinstance(value, type) and value in self._instance_types:
+            return packer.reduce_argument_class(value)
         if isinstance(value, (type, FunctionType)) and not is_dispatcher(value):
             return self._reduce_definition(value, home if by_value else "")
         if by_value or not is_global(value):
-            return _reduce_wrapper(value)
+            return reduce_wrapper(value)
         return NotImplemented
 
     def _reduce_instance(self, value: Any) -> Any:
@@ -367,8 +375,9 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
         self._instance_types.add(kind)
         if name := global_generator(value):
             return pkgutil.resolve_name, (name,)
-        if kind in resources.REDUCERS and (self._is_setup or self._module_copies):
-            return resources.REDUCERS[kind](value)
+        reduce_resource = resources.reducer_of(kind)
+        if reduce_resource and (self._is_setup or self._module_copies):
+            return reduce_resource(value)
         is_generator = any(
             isinstance(value, getattr(sys.modules.get(home), name, ()))
             for home, name in _GENERATOR_TYPES.items()
@@ -379,7 +388,7 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
         if _library_objects.may_be_held(kind):
             if by_name := self._reduce_library_object(value):
                 return by_name
-        elif reducer is None and not is_generator and kind not in resources.REDUCERS:
+        elif reducer is None and not is_generator and not reduce_resource:
             self._ordinary_types.add(kind)
         return reducer(value) if reducer else NotImplemented
 
@@ -466,7 +475,7 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
         names = names_in(function)
         self._names |= names
         if "display" in names and hasattr(builtins, "display"):  # IPython's
-            self._pending.append(Call(_provide_display))
+            self._pending.append(Call(unpickling.provide_display))
         file = function.__code__.co_filename
         if file not in self._lines and (self._is_setup or not os.path.isfile(file)):
             self._lines[file] = linecache.getlines(file)  # another machine lacks them
@@ -529,7 +538,7 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
             for key, value in vars(module).items()
             if key in self._needed[name] and not isinstance(value, _CODE_TYPES)
         }
-        return _identity, (self._module_copy(name),), self._take(name, early)
+        return unpickling.identity, (self._module_copy(name),), self._take(name, early)
 
     def _module_copy(self, name: str) -> Call:
         """Return the receiver's copy of a module, whose functions share its globals."""
@@ -601,119 +610,3 @@ def names_in(function: FunctionType) -> set[str]:
     """Return the global and attribute names that a function uses, at any depth."""
     codes = nested_code(function.__code__)
     return {name for code in codes for name in code.co_names}
-
-
-def is_dispatcher(value: Any) -> bool:
-    """Return whether a value is a single-dispatch function."""
-    is_function = isinstance(value, FunctionType)
-    return is_function and {"registry", "dispatch"} <= vars(value).keys()
-
-
-def _reduce_wrapper(value: Any) -> classes.ReduceTuple:
-    """Reduce what the standard library can pickle only by name."""
-    if isinstance(value, typing.NewType):
-        return typing.NewType, (value.__name__, value.__supertype__)
-    if isinstance(value, _ALIAS_TYPE):
-        parameters = value.__type_params__
-        if any(type(parameter) is not typing.TypeVar for parameter in parameters):
-            make = functools.partial(_ALIAS_TYPE, type_params=parameters)
-            return make, (value.__name__, aliased(value))
-        box: list[Any] = []  # filled afterwards, since an alias may refer to itself
-        head = (
-            value.__name__,
-            ", ".join(parameter.__name__ for parameter in parameters),
-            box,
-        )
-        return _new_alias, head, (box, aliased(value)), None, None, _fill_alias
-    if is_dispatcher(value):
-        args = (value.__wrapped__,)
-        cases = dict(value.registry)
-        return functools.singledispatch, args, cases, None, None, _register_cases
-    return _with_lru_cache, (value.__wrapped__, value.cache_parameters())
-
-
-# The receiving side.
-
-
-def _new_alias(name: str, parameters: str, box: list[Any]) -> Any:
-    names = {"__name__": "__main__", "_box": box}
-    head = f"{name}[{parameters}]" if parameters else name
-    exec(f"type {head} = _box[0]", names)  # only this form is lazy
-    return names[name]
-
-
-def _fill_alias(alias: Any, state: tuple[list[Any], Any]) -> None:
-    own = {param.__name__: param for param in alias.__type_params__}
-    state[0].append(substituted(state[1], own))
-
-
-def _load(
-    sender: str,
-    is_setup: bool,
-    lines: dict[str, list[str]],
-    constants: bytes,
-    submodules: list[str],
-    data: bytes,
-) -> Any:
-    is_own = sender == modules.process_id()
-    if not is_own:
-        modules.cache_source_lines(lines)
-    file = io.BytesIO(data)
-    unpickler = pickle.Unpickler(file)
-    with classes.without_hooks():
-        value = unpickler.load()
-        rest = []
-        while file.tell() < len(data):
-            rest.append(unpickler.load())
-    if is_own:
-        return value
-    for name in submodules:
-        importlib.import_module(name)
-    if constants:
-        patches.receive_constants(constants)
-    for step in rest:  # what changes this process waits until all is loaded
-        if isinstance(step, functools.partial):
-            step()
-    if is_setup:  # later pickles refer to its classes
-        _kept_classes.update(classes.received)
-    return value
-
-
-def _load_class(token: str, data: bytes) -> type:
-    kind: type = classes.find(token) or pickle.loads(data)
-    _kept_classes.add(kind)
-    return kind
-
-
-_kept_classes: set[type] = set()
-
-copied_generators: list[Any] = []
-"""The random generators that this process has received with code and settings."""
-
-
-def _note_generators(generators: list[Any]) -> None:
-    copied_generators.extend(generators)
-
-
-def _identity(value: Any) -> Any:
-    return value
-
-
-def _with_filename(code: CodeType, file: str) -> CodeType:
-    return code.replace(co_filename=file)
-
-
-def _provide_display() -> None:
-    def display(*values: object, **_: object) -> None:
-        sys.stdout.writelines(f"{value!r}\n" for value in values)
-
-    vars(builtins).setdefault("display", display)
-
-
-def _with_lru_cache(function: Callable[..., Any], parameters: dict[str, Any]) -> Any:
-    return functools.lru_cache(**parameters)(function)
-
-
-def _register_cases(dispatcher: Any, cases: dict[type, Callable[..., Any]]) -> None:
-    for kind, function in cases.items():
-        dispatcher.register(kind, function)

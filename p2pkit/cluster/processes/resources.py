@@ -4,6 +4,8 @@ import pickle
 import struct
 import threading
 from collections.abc import Callable
+from contextvars import ContextVar
+from functools import partial
 from typing import Any
 
 import msgspec
@@ -39,10 +41,53 @@ _CODER_OPTIONS = (
     "ext_hook", "float_hook",
 )  # fmt: skip
 
-REDUCERS: dict[type, Callable[[Any], ReduceTuple]] = {
+
+def _reduce_context_variable(variable: ContextVar[Any]) -> ReduceTuple:
+    try:
+        default = {"default": variable.get()}
+    except LookupError:
+        default = {}
+    return partial(_new_context_variable, **default), (variable.name,)
+
+
+def _new_context_variable(name: str, **default: Any) -> ContextVar[Any]:
+    return ContextVar(name, **default)
+
+
+def _reduce_key(key: Any) -> ReduceTuple:
+    from cryptography.hazmat.primitives import serialization as formats
+
+    if hasattr(key, "private_bytes"):
+        clear = formats.NoEncryption()
+        data = key.private_bytes(
+            formats.Encoding.DER, formats.PrivateFormat.PKCS8, clear
+        )
+        return _load_key, (data, True)
+    public = formats.PublicFormat.SubjectPublicKeyInfo
+    return _load_key, (key.public_bytes(formats.Encoding.DER, public), False)
+
+
+def _load_key(data: bytes, is_private: bool) -> object:
+    from cryptography.hazmat.primitives import serialization as formats
+
+    if is_private:
+        return formats.load_der_private_key(data, None)
+    return formats.load_der_public_key(data)
+
+
+def reducer_of(kind: type) -> Callable[[Any], ReduceTuple] | None:
+    """Return the reducer for a type's instances, if there is one."""
+    is_key = kind.__name__.endswith(("PrivateKey", "PublicKey"))
+    if is_key and kind.__module__.startswith("cryptography."):
+        return _reduce_key
+    return _REDUCERS.get(kind)
+
+
+_REDUCERS: dict[type, Callable[[Any], ReduceTuple]] = {
     type(threading.Lock()): _reduce_lock,
     type(threading.RLock()): _reduce_lock,
     threading.local: lambda local: (threading.local, (), dict(vars(local))),
+    ContextVar: _reduce_context_variable,
     struct.Struct: lambda layout: (struct.Struct, (layout.format,)),
     msgspec.json.Encoder: _reduce_coder,
     msgspec.json.Decoder: _reduce_coder,

@@ -211,7 +211,7 @@ class Cell:
         """Check each claim once; the new writes come last, as they may repair."""
         contract = self.contract
         trace = self.cluster.trace
-        self._first_record = trace.let_go + len(trace)
+        self._first_record = len(trace)
         verdicts = {"connected": check.connected(self.cluster)}
         if contract.check is not None:
             results = self.at_each(self.check, self.alive())

@@ -14,7 +14,7 @@ from typing import Any, TypeVar
 import cloudpickle  # type: ignore[import-untyped]  # ships no types
 import msgspec
 
-from p2pkit.cluster.processes import classes, modules, pickling
+from p2pkit.cluster.processes import classes, modules, pickling, wrappers
 from p2pkit.core._inspect import get_annotations
 from p2pkit.observe._library_objects import is_global
 
@@ -55,7 +55,7 @@ class _Describer(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
             return [repr(value)]
         if isinstance(value, functools.cached_property):
             return [value.func]
-        kinds = (type, FunctionType, ModuleType, pickling.LRU_CACHE_TYPE)
+        kinds = (type, FunctionType, ModuleType, wrappers.LRU_CACHE_TYPE)
         if not isinstance(value, kinds):
             return pickling.global_generator(value).encode() or None  # not its state
         if id(value) in self._seen:
@@ -80,7 +80,7 @@ class _Describer(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
             if issubclass(value, msgspec.Struct):
                 parts.append(classes.struct_shape(value))
             return parts
-        if pickling.is_dispatcher(value):
+        if wrappers.is_dispatcher(value):
             return [dict(value.registry)]
         if not isinstance(value, FunctionType):
             return [value.__wrapped__]

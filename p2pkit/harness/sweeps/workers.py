@@ -22,10 +22,10 @@ from typing import Any
 from p2pkit.cluster.processes.descriptors import detach_stdin
 from p2pkit.cluster.processes.pickling import (
     Packer,
-    copied_generators,
     pack_for_parent,
     unpack,
 )
+from p2pkit.cluster.processes.unpickling import copied_generators
 from p2pkit.core import ClusterError
 from p2pkit.core.libraries import load
 from p2pkit.harness.support.worker_processes import map_parallel
@@ -41,19 +41,12 @@ from p2pkit.harness.sweeps.warning_log import WarningLog
 PRELOADED = ("p2pkit", "numpy", "pandas", "scipy", "networkx")
 """Packages that a worker imports once a cell has, which saves the next ones time."""
 
-SHARED_GENERATOR = (
-    "the function uses a random generator that was made outside it, so all seeds would "
-    "draw the same numbers: make it inside, as random.Random(seed)"
-)
-
 
 def run_cells(
     function: Callable[..., Any],
     cells: dict[int, Cell],
     workers: int | None,
     client: Any,
-    *,
-    has_many_seeds: bool,
 ) -> Generator[tuple[int, Outcome], None, None]:
     """Yield the key and the outcome of each cell, in order of completion."""
     if not cells:
@@ -62,7 +55,7 @@ def run_cells(
     keys = list(cells)
     left = set(cells)
     try:
-        work = packer.pack((function, sys.argv, has_many_seeds), first=True)
+        work = packer.pack((function, sys.argv), first=True)
         packed = [packer.pack(cell, first=True) for cell in cells.values()]
     except Exception as error:  # pickling may raise anything
         reason = f"the sweep cannot be sent to its worker processes: {error}"
@@ -92,14 +85,13 @@ def _run(work: bytes, packed: bytes) -> bytes:
     warned = WarningLog().texts
     try:
         log = InputLog()
-        function, sys.argv[:], has_many_seeds = unpack(work)
+        function, sys.argv[:] = unpack(work)
         cell = unpack(packed)
         random.seed(cell["seed"])
         numpy.random.seed(cell["seed"] % 2**32)
-        states = list(map(pickle.dumps, copied_generators))
+        for generator in copied_generators:
+            _reseed(generator, cell["seed"])
         rows = as_rows(function(**cell), cell)
-        if has_many_seeds and states != list(map(pickle.dumps, copied_generators)):
-            return _failure(SHARED_GENERATOR, *warned)
         read = *log.close(), package_digest()
         outcome = Outcome(rows, "", *read, tuple(warned), used_libraries())
         return pack_for_parent(outcome)
@@ -108,6 +100,15 @@ def _run(work: bytes, packed: bytes) -> bytes:
         text = traceback.format_exc().rstrip()
         text = text if text.endswith(f"\n{summary}") else f"{text}\n{summary}"
         return _failure(text, *warned)
+
+
+def _reseed(generator: Any, seed: int) -> None:
+    """Mix a cell's seed into a generator's state, or all cells would draw the same."""
+    if hasattr(generator, "random_raw"):  # NumPy's
+        entropy = [generator.random_raw(), seed % 2**64]
+        generator.state = type(generator)(entropy).state
+    else:
+        generator.seed(f"{generator.random()}/{seed}")
 
 
 def _failure(text: str, *warnings: str) -> bytes:

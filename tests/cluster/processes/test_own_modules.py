@@ -9,7 +9,7 @@ import pytest
 
 from p2pkit import Cluster
 from p2pkit.core import ClusterError
-from p2pkit.harness import SweepError, sweep
+from p2pkit.harness import sweep
 from p2pkit.observe import _library_objects
 
 pytestmark = [pytest.mark.sockets, pytest.mark.slow]
@@ -248,11 +248,30 @@ def test_a_sweep_names_a_patch_that_cannot_be_copied(load):
         sweep(mine.answer, {"x": [0]}, 1)
 
 
-def test_a_sweep_refuses_to_draw_the_same_numbers_for_all_seeds(load):
+def test_a_sweep_may_seed_a_generator_of_its_module(load):
     mine = load(
-        "import random\nRNG = random.Random(1)\n"
-        "def answer(seed, draws): return RNG.random() if draws else seed"
+        "import random\nRNG = random.Random()\n"
+        "def answer(seed): RNG.seed(seed); return RNG.random()"
     )
 
-    with pytest.raises(SweepError, match=r"2 of 4 cells(?s:.*)make it inside"):
-        sweep(mine.answer, {"draws": [False, True]}, 2)
+    assert list(sweep(mine.answer, {}, 2).result) == [mine.answer(0), mine.answer(1)]
+
+
+KEYS = """
+import contextvars, importlib.resources, tools
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+
+AUTHORITY = Ed25519PrivateKey.generate()
+ANCHOR = AUTHORITY.public_key()
+DEPTH = contextvars.ContextVar("depth", default=2)
+
+def answer():
+    text = importlib.resources.files(tools).joinpath("peers.txt").read_text()
+    return AUTHORITY.sign(b"x"), ANCHOR.public_bytes_raw(), DEPTH.get(), text
+"""
+
+
+def test_nodes_have_the_keys_and_the_data_files_of_the_caller(load):
+    mine = load(KEYS, {"tools/__init__.py": "", "tools/peers.txt": "ann"})
+
+    assert answer_of(mine) == mine.answer()

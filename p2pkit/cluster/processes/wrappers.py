@@ -1,0 +1,64 @@
+"""Reducers for what wraps a function or a type, and pickles only by its name."""
+
+import functools
+import typing
+from collections.abc import Callable
+from types import FunctionType
+from typing import Any
+
+from p2pkit.cluster.processes import classes
+from p2pkit.core._inspect import aliased, substituted
+
+LRU_CACHE_TYPE = type(functools.cache(int))
+_ALIAS_TYPE: Any = getattr(typing, "TypeAliasType", typing.NewType)  # since Python 3.12
+WRAPPER_TYPES = LRU_CACHE_TYPE, typing.NewType, _ALIAS_TYPE
+
+
+def is_dispatcher(value: Any) -> bool:
+    """Return whether a value is a single-dispatch function."""
+    is_function = isinstance(value, FunctionType)
+    return is_function and {"registry", "dispatch"} <= vars(value).keys()
+
+
+def reduce_wrapper(value: Any) -> classes.ReduceTuple:
+    """Reduce what the standard library can pickle only by name."""
+    if isinstance(value, typing.NewType):
+        return typing.NewType, (value.__name__, value.__supertype__)
+    if isinstance(value, _ALIAS_TYPE):
+        parameters = value.__type_params__
+        if any(type(parameter) is not typing.TypeVar for parameter in parameters):
+            make = functools.partial(_ALIAS_TYPE, type_params=parameters)
+            return make, (value.__name__, aliased(value))
+        box: list[Any] = []  # filled afterwards, since an alias may refer to itself
+        head = (
+            value.__name__,
+            ", ".join(parameter.__name__ for parameter in parameters),
+            box,
+        )
+        return _new_alias, head, (box, aliased(value)), None, None, _fill_alias
+    if is_dispatcher(value):
+        args = (value.__wrapped__,)
+        cases = dict(value.registry)
+        return functools.singledispatch, args, cases, None, None, _register_cases
+    return _with_lru_cache, (value.__wrapped__, value.cache_parameters())
+
+
+def _new_alias(name: str, parameters: str, box: list[Any]) -> Any:
+    names = {"__name__": "__main__", "_box": box}
+    head = f"{name}[{parameters}]" if parameters else name
+    exec(f"type {head} = _box[0]", names)  # only this form is lazy
+    return names[name]
+
+
+def _fill_alias(alias: Any, state: tuple[list[Any], Any]) -> None:
+    own = {param.__name__: param for param in alias.__type_params__}
+    state[0].append(substituted(state[1], own))
+
+
+def _with_lru_cache(function: Callable[..., Any], parameters: dict[str, Any]) -> Any:
+    return functools.lru_cache(**parameters)(function)
+
+
+def _register_cases(dispatcher: Any, cases: dict[type, Callable[..., Any]]) -> None:
+    for kind, function in cases.items():
+        dispatcher.register(kind, function)
