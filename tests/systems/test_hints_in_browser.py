@@ -13,7 +13,7 @@ QUICK = "gnutella", "virtual"
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(300)  # on sockets, a hint may say to wait for a minute
+@pytest.mark.timeout(900)  # on sockets, the 48 random walks take minutes
 @pytest.mark.parametrize(
     ("scene", "carrier"),
     [
