@@ -44,7 +44,7 @@ class Trace:
     >>> for second in range(3):
     ...     trace.append(Record(second, "n00", Joined(neighbors=second)))
     >>> trace
-    <Trace: 2 records, 1 older discarded>
+    <Trace: 3 records, the oldest 1 dropped>
     >>> [record.event.neighbors for record in trace.since(1)]
     [1, 2]
     """
@@ -91,7 +91,7 @@ class Trace:
 
     def since(self, count: int) -> list[Record]:
         """Return the records that came after the trace had the length `count`."""
-        if self.let_go and count > self.let_go + len(self._records):
+        if self.let_go and count > self._count():
             reason = f"the trace has had fewer than {count:,} records: pass len(trace)"
             raise LocalProtocolError(reason)
         if count < self.let_go or count <= self._gap_at:
@@ -136,6 +136,10 @@ class Trace:
             raise self._error()
 
     def __len__(self) -> int:
+        return self._count()
+
+    def _count(self) -> int:
+        """Return the length, also of an old stored trace whose ``len`` raises."""
         return self.let_go + len(self._records)
 
     def __bool__(self) -> bool:
@@ -146,7 +150,7 @@ class Trace:
     @overload
     def __getitem__(self, index: slice) -> list[Record]: ...
     def __getitem__(self, index: int | slice) -> Record | list[Record]:
-        positions = range(self.let_go + len(self._records))
+        positions = range(self._count())
         if not isinstance(index, slice):
             if positions[index] < self.let_go:
                 raise self._error()
@@ -158,8 +162,8 @@ class Trace:
         return [records[position - self.let_go] for position in wanted]
 
     def __repr__(self) -> str:
-        gone = f", {self.let_go:,} older discarded" if self.let_go else ""
-        return f"<Trace: {len(self._records):,} records{gone}>"
+        gone = f", the oldest {self.let_go:,} dropped" if self.let_go else ""
+        return f"<Trace: {self._count():,} records{gone}>"
 
     def _note_gap(self, losses: Losses) -> None:
         """Note records that a host process dropped, before the rest of their batch."""

@@ -45,9 +45,10 @@ def test_an_attribute_cannot_be_set_on_a_handle():
         cluster[0].heard = 7
 
 
-def test_an_option_cannot_be_set_on_a_cluster():
-    with virtual() as cluster, pytest.raises(AttributeError, match="trace_limit="):
-        cluster.trace_limit = 10**6
+@pytest.mark.parametrize("name", ["trace_limit", "link", "cluster_timeout_s"])
+def test_an_option_cannot_be_set_on_a_cluster(name):
+    with virtual() as cluster, pytest.raises(AttributeError, match=f"{name}="):
+        setattr(cluster, name, 7)
 
 
 def test_a_method_that_a_handle_would_replace_is_refused():

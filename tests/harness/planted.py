@@ -164,6 +164,7 @@ class MonotonicTimeout(WallClockTimeout):
 
 
 def monitored(protocol, **options):
+    options |= {"port": 6881}  # the seeds that show these rare bugs depend on it
     return Trial(protocol, {"ping": None}, [nothing_is_violated], **options)
 
 

@@ -18,7 +18,7 @@ from time import perf_counter
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from p2pkit.cluster import Cluster
-from p2pkit.cluster.processes.pickling import pack
+from p2pkit.cluster.processes.pickling import Packer
 from p2pkit.core import Address, Crashed, InvariantViolated, PeerUnreachable, Record
 from p2pkit.core.driver import Tally, seeded
 from p2pkit.core.libraries import load, notebook_shell
@@ -181,9 +181,11 @@ def each(run: Callable[[Case], Result], cases: Iterable[Case]) -> list[Result]:
     return [results[place] for place in range(len(results))]
 
 
-def _can_pickle(*values: object) -> bool:
+def _can_pickle(run: object, cases: object, results: object) -> bool:
+    packer = Packer(for_workers=True)
     try:
-        pack(values)
+        packer.pack(run, first=True)
+        packer.pack((cases, results))
     except Exception:  # noqa: BLE001 - pickling may raise anything
         return False
     return True

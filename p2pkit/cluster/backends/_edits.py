@@ -12,7 +12,7 @@ import msgspec
 
 from p2pkit.core import MsgpackCodec
 
-_IGNORED = ("description", "_abc_impl")
+_IGNORED = ("description", "_abc_impl", "Config")  # the tables follow the settings
 
 
 def edited_names(kind: type, original: type) -> Iterator[str]:

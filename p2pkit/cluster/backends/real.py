@@ -263,7 +263,7 @@ class RealCarrier:
             reason = (
                 f"{kind.__name__} cannot be sent to the host processes: {error}. "
                 "Keep only what it is made from, such as bytes or a file's name, and "
-                "create it in its __init__"
+                f"create the object in {kind.__name__}.__init__"
             )
             raise ClusterError(reason) from error
 

@@ -69,8 +69,8 @@ def sweep(
     Its warnings are logged with its parameters, also when it comes from the cache.
     Ctrl-C logs a warning and returns the cells that have finished.
 
-    A cell's process has a fixed hash seed, and ``random``, ``numpy.random`` and any
-    generator from outside the function are seeded with the cell's seed.
+    A cell's process has a fixed hash seed, and ``random`` and ``numpy.random`` are
+    seeded with the cell's seed.
 
     Parameters
     ----------
@@ -118,10 +118,12 @@ def sweep(
             done[index] = cached.rows
     todo = {index: cell for index, cell in enumerate(cells) if index not in done}
     failed: dict[int, str] = {}
+    has_many_seeds = len({cell["seed"] for cell in cells}) > 1
+    results = run_cells(function, todo, workers, client, has_many_seeds=has_many_seeds)
     try:
         with (
             closing(progress_bar(progress, "sweep", len(todo), "cell")) as bar,
-            closing(run_cells(function, todo, workers, client)) as outcomes,
+            closing(results) as outcomes,
         ):
             for index, outcome in outcomes:
                 _log_warnings(labels[index], outcome)

@@ -41,12 +41,19 @@ from p2pkit.harness.sweeps.warning_log import WarningLog
 PRELOADED = ("p2pkit", "numpy", "pandas", "scipy", "networkx")
 """Packages that a worker imports once a cell has, which saves the next ones time."""
 
+SHARED_GENERATOR = (
+    "the function draws from a random generator that was made outside it, so all seeds "
+    "would get the same numbers: make it inside, as random.Random(seed)"
+)
+
 
 def run_cells(
     function: Callable[..., Any],
     cells: dict[int, Cell],
     workers: int | None,
     client: Any,
+    *,
+    has_many_seeds: bool,
 ) -> Generator[tuple[int, Outcome], None, None]:
     """Yield the key and the outcome of each cell, in order of completion."""
     if not cells:
@@ -55,7 +62,7 @@ def run_cells(
     keys = list(cells)
     left = set(cells)
     try:
-        work = packer.pack((function, sys.argv), first=True)
+        work = packer.pack((function, sys.argv, has_many_seeds), first=True)
         packed = [packer.pack(cell, first=True) for cell in cells.values()]
     except Exception as error:  # pickling may raise anything
         reason = f"the sweep cannot be sent to its worker processes: {error}"
@@ -85,13 +92,14 @@ def _run(work: bytes, packed: bytes) -> bytes:
     warned = WarningLog().texts
     try:
         log = InputLog()
-        function, sys.argv[:] = unpack(work)
+        function, sys.argv[:], has_many_seeds = unpack(work)
         cell = unpack(packed)
         random.seed(cell["seed"])
         numpy.random.seed(cell["seed"] % 2**32)
-        for generator in copied_generators:
-            _reseed(generator, cell["seed"])
+        checks = list(map(_watch_generator, copied_generators))
         rows = as_rows(function(**cell), cell)
+        if has_many_seeds and any(has_drawn() for has_drawn in checks):
+            return _failure(SHARED_GENERATOR, *warned)
         read = *log.close(), package_digest()
         outcome = Outcome(rows, "", *read, tuple(warned), used_libraries())
         return pack_for_parent(outcome)
@@ -102,13 +110,21 @@ def _run(work: bytes, packed: bytes) -> bytes:
         return _failure(text, *warned)
 
 
-def _reseed(generator: Any, seed: int) -> None:
-    """Mix a cell's seed into a generator's state, or all cells would draw the same."""
-    if hasattr(generator, "random_raw"):  # NumPy's
-        entropy = [generator.random_raw(), seed % 2**64]
-        generator.state = type(generator)(entropy).state
-    else:
-        generator.seed(f"{generator.random()}/{seed}")
+def _watch_generator(generator: Any) -> Callable[[], bool]:
+    """Return a test of whether the cell has drawn from the state that it received."""
+    received = pickle.dumps(generator)
+    seeds = []
+    if hasattr(generator, "seed"):  # Python's
+        set_seed = generator.seed
+
+        def seed(*args: Any, **kwargs: Any) -> None:
+            seeds.append(args)
+            set_seed(*args, **kwargs)
+
+        generator.seed = seed
+    elif type(generator).__name__ == "MT19937":  # its `RandomState` may seed it unseen
+        return lambda: False
+    return lambda: not seeds and pickle.dumps(generator) != received
 
 
 def _failure(text: str, *warnings: str) -> bytes:

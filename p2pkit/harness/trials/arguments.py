@@ -1,7 +1,6 @@
 """Validation of a trial's arguments, so that a mistake cannot look like a pass."""
 
 import inspect
-import warnings
 from collections.abc import Callable, Iterable, Mapping, Set
 from typing import Any
 
@@ -97,9 +96,9 @@ def validate_steps(plan: Any, ends_s: float, but: type) -> tuple[Step, ...]:
     for step in steps:
         is_step = isinstance(step, Step) and isinstance(step.args, (tuple, list))
         require(is_step and is_number(step.at_s), wanted, step)
-        if step.at_s > ends_s:  # it runs only if a property advances the clock
+        if step.at_s > ends_s:
             reason = f"the run is over at {ends_s:g} s, before {step!r}: raise lasts_s"
-            warnings.warn(reason, stacklevel=3)
+            raise LabError(reason)
     return steps
 
 

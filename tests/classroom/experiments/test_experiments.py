@@ -87,7 +87,7 @@ def test_a_long_sweep_runs_in_parallel_with_the_same_rows(parallel):
 
 @pytest.mark.parametrize("part", ["function", "case", "result"])
 def test_work_that_cannot_be_pickled_stays_in_this_process(parallel, part):
-    held = threading.Lock() if part == "function" else None
+    held = (number for number in [1]) if part == "function" else None
     cases = [threading.Lock() if part == "case" else None] * 3
 
     def run(_):

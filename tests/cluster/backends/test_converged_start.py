@@ -108,7 +108,7 @@ def test_a_pasted_listing_starts_converged(name, caplog):
     [
         ("self.next_finger = 0", "self.next_finger = 1", "__init__"),
         ("(end - start)", "(start - end)", "distance"),
-        ("replicas: int = 3", "replicas: int = 2", "Config"),
+        ("replicas: int = 3", "replicas: int = 2", ""),
         ("class Chord(", "# A comment.\nclass Chord(", ""),
     ],
 )

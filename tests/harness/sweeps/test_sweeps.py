@@ -246,15 +246,14 @@ def test_the_fingerprint_ignores_the_state_of_global_generators():
 
 @pytest.mark.slow
 @pytest.mark.parametrize("make", ["random.Random()", "numpy.random.default_rng(1)"])
-def test_a_generator_from_outside_draws_other_numbers_for_each_seed(make):
+def test_draws_that_ignore_the_seed_are_refused(make):
     run = notebook(
         f"import random, numpy\nrng = {make}\nrun = lambda seed: rng.random()"
     )
 
-    table = sweep(run, {}, [0, 1, 2], workers=1)
-
-    assert table.result.nunique() == 3
-    assert sweep(run, {}, [2], workers=1).result[0] == table.result[2]
+    with pytest.raises(SweepError, match="made outside"):
+        sweep(run, {}, 2, workers=1)
+    assert sweep(run, {}, 1, workers=1).result[0] == run(0)
 
 
 def test_intervals_are_students_t_over_the_means_of_seeds():

@@ -264,8 +264,8 @@ def test_a_trial_that_would_test_nothing_is_refused(given, sentence):
         Trial(Quorum, **{"calls": CALLS, "claims": CLAIMS} | given).play(0)
 
 
-def test_warns_about_a_step_after_the_end_of_the_run():
-    with pytest.warns(UserWarning, match="the run is over at 4 s"):
+def test_refuses_a_step_after_the_end_of_the_run():
+    with pytest.raises(P2PError, match="the run is over at 4 s"):
         trial(Quorum, plan=[Step(9, "kill", (2,))])
 
 
