@@ -356,6 +356,10 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
             return typing.ForwardRef, (value.__forward_arg__,)
         if not isinstance(value, (type, FunctionType, *WRAPPER_TYPES)):
             return self._reduce_instance(value)
+        return self._reduce_code(value)
+
+    def _reduce_code(self, value: Any) -> Any:
+        """Reduce a class, a function, or a wrapper of one."""
         known = classes.received if self._packer is None else self._packer.classes
         if isinstance(value, type) and value in known:
             return classes.reduce_received(value)
