@@ -23,7 +23,6 @@ from p2pkit.classroom.cli.course import (
     settings_of,
 )
 from p2pkit.cli.guard import fail, guarded, say, warn
-from p2pkit.core._files import replace_file
 
 if TYPE_CHECKING:
     from p2pkit.classroom.lab_files import Course
@@ -157,6 +156,8 @@ def release(
             advance(recipient)
     say(f"{pluralize(len(students), 'student')} in {target}")
     if archive:
+        from p2pkit.core._files import replace_file
+
         sheet = group.sheets.get(chosen[0], group.roster)
         replace_file(archive, handout_zip(target, chosen, sheet))
         say(f"wrote {archive}")
@@ -194,6 +195,7 @@ def similar(
     from p2pkit.classroom.grading.comparison import compare
     from p2pkit.classroom.lab_files import released
     from p2pkit.classroom.labs.wording import pluralize
+    from p2pkit.core._files import replace_file
 
     settings = settings_of(
         settings_file, course=course, out=out, roster=roster, column=column, names=names
