@@ -2,11 +2,11 @@
 
 import http.client
 import json
-import socket
 import threading
 import time
 from urllib.parse import urlsplit
 
+import psutil
 import pytest
 
 from p2pkit import Cluster, watch
@@ -176,13 +176,19 @@ def test_a_page_on_jupyterhub_says_how_to_reach_it(cluster, monkeypatch, caplog)
         assert f"ssh -L {urlsplit(view.url).port}:" in caplog.text
 
 
+def is_listening(port):
+    """Ask the system, since a connection would race with the server's shutdown."""
+    return any(
+        connection.laddr.port == port and connection.status == psutil.CONN_LISTEN
+        for connection in psutil.Process().net_connections("tcp4")
+    )
+
+
 def test_a_dropped_view_serves_until_its_cluster_closes():
     with Cluster(Kademlia, 4, carrier="virtual", seed=7) as cluster:
-        url = watch(cluster, where="browser", show=False).url
-        address = "127.0.0.1", urlsplit(url).port
-        socket.create_connection(address).close()
+        port = urlsplit(watch(cluster, where="browser", show=False).url).port
+        assert is_listening(port)
 
     deadline_s = time.monotonic() + 30
-    with pytest.raises(ConnectionError):  # noqa: PT012
-        while time.monotonic() < deadline_s:
-            socket.create_connection(address).close()
+    while is_listening(port):
+        assert time.monotonic() < deadline_s
