@@ -48,7 +48,7 @@ def test_some_lookups_of_kademlia_miss_a_closest_node() -> None:
 
 
 def reverts(seed: int) -> bool:
-    with virtual(40, Dht, seed) as cluster:
+    with virtual(40, Dht, seed, port=6881) as cluster:
         for value in range(4):
             assert cluster[(seed + 11 * value) % 40].set(seed, value)
             cluster.advance(60)

@@ -149,8 +149,10 @@ def test_a_viewer_far_from_its_only_neighbor_keeps_up(way):
 def test_playback_survives_consecutive_stalls(trial, seed):
     waiting = without("stream-trees", "pulls segments near their deadline").protocol
 
-    assert WHOLE[trial].play(seed).holds
-    assert not WHOLE[trial].of(waiting).play(seed).holds
+    whole = WHOLE[trial].of(WHOLE[trial].protocol, port=6881)  # where the seeds stall
+
+    assert whole.play(seed).holds
+    assert not whole.of(waiting).play(seed).holds
 
 
 @both_modes
