@@ -1,5 +1,7 @@
 """The replicated stores keep their guarantees; each weaker setting violates one."""
 
+from contextlib import suppress
+
 import pytest
 
 from p2pkit.classroom.experiments import settled_cluster
@@ -141,6 +143,38 @@ def test_keys_survive_replacing_all_nodes():
         assert replicas_agree(cluster)
         cluster.kill(range(3))
         assert [cluster[4].read(key) for key in keys] == keys
+
+
+@pytest.mark.parametrize(("n", "r", "w"), [(3, 2, 2), (3, 1, 3), (1, 1, 1)])
+@pytest.mark.parametrize("added", [1, 3, 9])
+def test_every_key_can_be_read_right_after_nodes_are_added(added, n, r, w):
+    keys = [f"key{number}" for number in range(40)]
+    with settled_cluster(Dynamo, 3, added, n=n, r=r, w=w) as cluster:
+        for key in keys:
+            cluster[0].put(key, key)
+        cluster.add(added)
+
+        for number, key in enumerate(keys):
+            assert cluster[number % len(cluster)].read(key) == key.encode()
+
+
+def test_new_replicas_deny_no_key_while_its_holders_are_down():
+    with settled_cluster(Dynamo, 3, 1, n=1, r=1, w=1) as cluster:
+        keys = [f"key{number}" for number in range(20)]
+        for key in keys:
+            cluster[0].put(key, key)
+        cluster.kill([2])
+        cluster.advance(10)
+        cluster.add(3)
+        cluster.advance(10)
+
+        for key in keys:
+            with suppress(RequestTimeout):
+                assert cluster[0].read(key) == key.encode()
+
+        cluster.restart([2])
+        cluster.advance(10)
+        assert [cluster[0].read(key).decode() for key in keys] == keys
 
 
 def test_wiped_replica_does_not_reuse_its_old_writer_id():

@@ -85,6 +85,36 @@ def call(address, settings, verb, *args):
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize(
+    ("protocol", "settings", "write", "read"),
+    [
+        ("dynamo", SINGLE_REPLICA, ["put", "k", "kept"], ["read", "k"]),
+        ("crdt", (), ["write", "k", "kept"], ["read", "k"]),
+        ("storage", ("k=1", "n=1"), ["put", "kept"], None),
+    ],
+)
+def test_acknowledged_write_survives_a_kill(
+    tmp_path, capsys, protocol, settings, write, read
+):
+    options = ["--state", str(tmp_path), *(f"--set={text}" for text in settings)]
+    command = [sys.executable, "-m", "p2pkit", "node", protocol, *options, "--listen"]
+
+    def call_and_kill(listen, verb, *args):
+        with subprocess.Popen([*command, listen], stdout=subprocess.PIPE) as child:
+            try:
+                address = json.loads(child.stdout.readline())["listen"]
+                plan = NodePlan.of(protocol, None, [address], settings, None, False)
+                run_call(plan, verb, args, 30)
+            finally:
+                child.kill()
+        return address, json.loads(capsys.readouterr().out)
+
+    address, key = call_and_kill("127.0.0.1:0", *write)
+
+    assert call_and_kill(address, *read or ["get", key])[1] == "kept"
+
+
+@pytest.mark.slow
 @pytest.mark.essential
 def test_node_persists_client_writes_in_its_state_folder(tmp_path, capsys):
     with node("127.0.0.1:0", tmp_path) as address:

@@ -44,6 +44,7 @@ class Crdt(Protocol):
         self.gossip = AntiEntropy(ctx, structs.replace(config, merge="versions"))
         self.writer = digest(self.gossip.store.writer + ctx.rng.randbytes(8))[:8]
         self.objects: dict[tuple[type, bytes], Any] = {}
+        self._revision = 0  # counts changes, which must be saved before a reply
 
     def increment(self, name: bytes, by: int = 1) -> None:
         """Increment a counter; a negative amount decrements it."""
@@ -152,6 +153,7 @@ class Crdt(Protocol):
 
     def _apply(self, keys: Iterable[bytes]) -> None:
         for key in keys:
+            self._revision += 1
             for name, delta in map(decode, self.gossip.get(key)):
                 kind = TYPES[type(delta)]
                 self.objects.setdefault((kind, name), kind()).merge(delta)

@@ -9,6 +9,7 @@ Bar-Noy, D. Dolev, "Sharing Memory Robustly in Message-Passing Systems", JACM 19
 Read next: ``replica.py``.
 """
 
+from collections.abc import Callable
 from functools import partial, reduce
 
 from p2pkit.core import Address, LocalProtocolError, RequestTimeout, brief
@@ -16,7 +17,7 @@ from p2pkit.systems.storage.dynamo import messages as m
 from p2pkit.systems.storage.dynamo.quorum import Quorum
 from p2pkit.systems.storage.dynamo.replica import new_writer_name
 from p2pkit.systems.storage.dynamo.versions import MERGE_POLICIES, Clock, Siblings
-from p2pkit.systems.storage.protocol.members import Members
+from p2pkit.systems.storage.protocol.members import Members, Reply, Request
 
 
 class Coordinator:
@@ -25,7 +26,6 @@ class Coordinator:
     def __init__(self, members: Members, config: m.DynamoConfig) -> None:
         self.members = members
         self.config = config
-        self.quorum = partial(Quorum, members, config)
 
     async def get(self, key: bytes) -> Siblings:
         """Read from R replicas and return their merged versions."""
@@ -86,15 +86,27 @@ class Coordinator:
         return state
 
     async def read(self, key: bytes, needed: int) -> Quorum:
-        quorum = self.quorum(key, lambda _, tid: m.Read(tid, key), m.State, needed)
-        await quorum.reached
-        return quorum
+        return await self._reach(key, lambda _, tid: m.Read(tid, key), m.State, needed)
 
     async def write(self, key: bytes, state: Siblings) -> None:
         def request(home: Address, tid: bytes) -> m.Write:
             return m.Write(tid, key, state, home)
 
-        await self.quorum(key, request, m.Written, self.config.w).reached
+        await self._reach(key, request, m.Written, self.config.w)
+
+    async def _reach(
+        self,
+        key: bytes,
+        request: Callable[[Address, bytes], Request],
+        expected: type[Reply],
+        needed: int,
+    ) -> Quorum:
+        """Wait for a quorum, and for another if the key has moved in the meantime."""
+        while True:
+            quorum = Quorum(self.members, self.config, key, request, expected, needed)
+            await quorum.reached
+            if quorum.homes == self.members.owners(key, self.config.n):
+                return quorum
 
     def merged(self, read: Quorum) -> Siblings:
         states = (reply.siblings for reply in read.replies.values())

@@ -5,7 +5,7 @@ from the root alone; otherwise they descend only where hashes differ. It is the 
 ``anti_entropy/store.py`` with three levels of buckets instead of one.
 Source: R. Merkle, "A Digital Signature Based on a Conventional Encryption Function",
 CRYPTO 1987; G. DeCandia et al., "Dynamo", SOSP 2007, section 4.7.
-Read next: ``crdt/types.py``, where values merge without a client's help.
+Read next: ``joining.py``.
 """
 
 from collections.abc import Callable
@@ -63,16 +63,23 @@ async def pull(
     peer: Address,
     tree: MerkleTree,
     take: Callable[[bytes, Siblings], object],
-) -> None:
-    """Fetch the keys whose Merkle hashes differ at a peer; pass each to `take`."""
+) -> bool:
+    """Fetch the keys whose Merkle hashes differ at a peer; pass each to `take`.
+
+    Returns whether the peer answered every request.
+    """
+    unanswered: list[bytes] = []
 
     async def descend(path: bytes, depth: int) -> None:
         if peer not in members.up:
+            unanswered.append(path)
             return
         if depth > DEPTH:
             key = path[DEPTH + 1 :]
             if state := await members.ask(peer, partial(Read, key=key), State):
                 take(key, state.siblings)
+            else:
+                unanswered.append(path)
             return
         compare = partial(Compare, asker=members.me, path=path, hash=tree.hash(path))
         if reply := await members.ask(peer, compare, Branches):
@@ -84,5 +91,8 @@ async def pull(
             at_once = 1 if depth else len(differing)  # the 16 subtrees in parallel
             below = partial(descend, depth=depth + 1)
             await run_pooled(members.tasks, below, differing, at_once)
+        else:
+            unanswered.append(path)
 
     await descend(b"", 0)
+    return not unanswered

@@ -41,6 +41,10 @@ class State(Reply, frozen=True):
     siblings: Siblings
 
 
+class PartialState(State, frozen=True):
+    """The `State` of a new replica, which may still lack earlier writes."""
+
+
 class Write(Request, frozen=True):
     """A request to store versions of a key; a hinted write unless sent to `home`."""
 
@@ -69,6 +73,16 @@ class Branches(Reply, frozen=True):
     """The hashes of a branch's children; empty if the compared hashes match."""
 
     hashes: dict[Path, bytes]
+
+
+class CountHints(Request, frozen=True):
+    """A request for the number of keys that are yet to be handed off to the sender."""
+
+    asker: Peer
+
+
+class HintCount(Reply, frozen=True):
+    keys: Count
 
 
 class Reading(Struct, frozen=True):

@@ -8,15 +8,17 @@ Differs: quorums are strict unless `sloppy` is set; the paper's are sloppy.
 Read next: ``versions.py``.
 """
 
+from collections.abc import Sequence
 from functools import partial
 from typing import Any
 
 from msgspec import msgpack
 
-from p2pkit.core import Context, LocalProtocolError, MsgpackCodec, Operation
+from p2pkit.core import Address, Context, LocalProtocolError, MsgpackCodec, Operation
 from p2pkit.core.context import done
 from p2pkit.systems.storage.dynamo import messages as m
 from p2pkit.systems.storage.dynamo.coordinator import Coordinator
+from p2pkit.systems.storage.dynamo.joining import Joining
 from p2pkit.systems.storage.dynamo.merkle import MerkleTree, pull
 from p2pkit.systems.storage.dynamo.replica import Replica
 from p2pkit.systems.storage.dynamo.versions import Clock, Siblings, join
@@ -42,6 +44,9 @@ class Dynamo(members.Member):
         m.Full,
         m.Compare,
         m.Branches,
+        m.PartialState,
+        m.CountHints,
+        m.HintCount,
         max_bytes=members.MAX_MESSAGE_BYTES,
     )
     Config = m.DynamoConfig
@@ -52,9 +57,23 @@ class Dynamo(members.Member):
         super().__init__(ctx, config)
         self.coordinator = Coordinator(self.members, self.config)
         self.replica = Replica(self.members, self.config)
+        self._joining = Joining(self.replica)
+        self._transfer = done("transfer")
         self._handoff = done("handoff")
         self._sync = done("sync")
         self._syncs = 0
+
+    def bootstrap(self, contacts: Sequence[Address]) -> Operation[None]:
+        """Join through any of these addresses, and fetch this node's keys."""
+        joined = super().bootstrap(contacts)
+
+        async def task() -> None:
+            await joined
+            if not self._joining.is_done:
+                await self._joining.fetch_keys()
+
+        self._transfer = start(self.members.tasks, task, "bootstrap")
+        return self._transfer
 
     def get(self, key: bytes) -> Operation[m.Reading]:
         """Read all siblings of a key, and the context with which to replace them."""
@@ -103,11 +122,14 @@ class Dynamo(members.Member):
         return self._start_operation("merge", task)
 
     def _handle_request(
-        self, request: m.Read | m.Stamp | m.Write | m.Compare
+        self, request: m.Read | m.Stamp | m.Write | m.Compare | m.CountHints
     ) -> members.Reply:
         replica = self.replica
         tid = request.tid
+        replica.sync_with_ring()
         match request:
+            case m.Read() if not self._joining.is_done:
+                return m.PartialState(tid, replica.get(request.key))
             case m.Read():
                 return m.State(tid, replica.get(request.key))
             case m.Stamp() if replica.stamp(request):
@@ -118,6 +140,8 @@ class Dynamo(members.Member):
                 tree = replica.trees.get(request.asker) or MerkleTree()
                 agrees = tree.hash(request.path) == request.hash
                 return m.Branches(tid, {} if agrees else tree.branches(request.path))
+            case m.CountHints():
+                return m.HintCount(tid, replica.count_hints(request.asker))
         return m.Full(tid)
 
     def _maintain(self) -> None:
@@ -130,13 +154,15 @@ class Dynamo(members.Member):
             work = partial(run_pooled, tasks, replica.hand_off, keys, MAX_HANDOFFS)
             self._handoff = start(tasks, work, "handoff")
         peers = [member for member in self.members.up if member != self.members.me]
+        if peers and not self._joining.is_done and self._transfer.done:
+            self._transfer = start(tasks, self._joining.fetch_keys, "transfer")
         if peers and every and self.members.round % every == 0 and self._sync.done:
             self._syncs += 1
             peer = peers[(self.ctx.me.id + self._syncs) % len(peers)]  # round-robin
-            work = partial(
+            sync = partial(
                 pull, self.members, peer, replica.trees[peer], replica.accept
             )
-            self._sync = start(tasks, work, "sync")
+            self._sync = start(tasks, sync, "sync")
 
     def inspect(self) -> dict[str, Any]:
         """Return values, clocks and hints, each by key in hexadecimal."""
@@ -151,15 +177,23 @@ class Dynamo(members.Member):
             "hints": {key.hex(): sorted(homes) for key, homes in hints.items()},
         }
 
+    @property
+    def _revision(self) -> int:
+        return self.replica.revision
+
     def save(self) -> bytes:
         """Serialize the membership table, the data and the nonces of recent writes."""
         replica = self.replica
-        return msgpack.encode((self.members.saved(), replica.data, [*replica.nonces]))
+        table = self.members.saved()
+        if not self._joining.is_done:  # it is no full member yet
+            table = tuple(entry for entry in table if entry[0] != self.members.me)
+        return msgpack.encode((table, replica.data, [*replica.nonces]))
 
     def restore(self, saved: bytes) -> None:
         """Load what `save` returned."""
         table, data, stamped = msgpack.decode(saved, type=SavedState)
         self.members.merge(table)
+        self._joining.is_done |= any(entry[0] == self.members.me for entry in table)
         for key, state in data.items():
             self.replica.store(key, state)
         self.replica.nonces.update(dict.fromkeys(stamped))

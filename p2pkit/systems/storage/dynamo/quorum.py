@@ -14,7 +14,7 @@ from functools import partial
 from typing import Any
 
 from p2pkit.core import Address, Operation, RequestTimeout, brief
-from p2pkit.systems.storage.dynamo.messages import DynamoConfig, Written
+from p2pkit.systems.storage.dynamo.messages import DynamoConfig, PartialState, Written
 from p2pkit.systems.storage.protocol.members import Members, Reply, Request
 
 
@@ -47,6 +47,7 @@ class Quorum:
         self.replies: dict[Address, Any] = {}  # valid replies, in order of arrival
         self.reached: Operation[None] = Operation("quorum")
         self.ended: Operation[None] = Operation("quorum")
+        self._repeats = config.answer_s // config.resend_s * config.n
         self.waiting = 1  # held during the loop: our own reply arrives synchronously
         for home in self.homes:
             self._ask(home, home)
@@ -68,8 +69,18 @@ class Quorum:
             self._ask(fallback, home)
 
     def _on_reply(self, peer: Address, asked: Operation[Any]) -> None:
+        if isinstance(asked.result, PartialState) and not self.config.sloppy:
+            self.members.ctx.after(self.config.resend_s, partial(self._repeat, peer))
+            return
         if asked.result and (peer in self.homes or self.config.sloppy):
             self.replies[peer] = asked.result
+        self._check_progress()
+
+    def _repeat(self, home: Address) -> None:
+        """Ask a new replica again, which may have its keys by now."""
+        if not self.reached.done and self._repeats > 0:
+            self._repeats -= 1
+            self._ask(home, home)
         self._check_progress()
 
     def _check_progress(self) -> None:
@@ -79,8 +90,8 @@ class Quorum:
         elif not self.waiting:
             reason = (
                 f"{brief(self.key)} needs {self.needed} replicas, and all but "
-                f"{len(self.replies)} are silent or full: bring nodes back, lower r "
-                "and w, or set sloppy=True"
+                f"{len(self.replies)} are silent, full or still joining: bring nodes "
+                "back, lower r and w, or set sloppy=True"
             )
             self.reached.fail(RequestTimeout(reason))
         if not self.waiting:

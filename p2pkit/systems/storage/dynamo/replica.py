@@ -43,6 +43,7 @@ class Replica:
         self.trees = defaultdict[Address, MerkleTree](MerkleTree)  # of shared keys
         # Deleting a key also loses its counter, so each key gets its own writer name.
         self.writers = defaultdict[bytes, str](partial(new_writer_name, members.ctx))
+        self.revision = 0  # counts changes, which must be saved before a reply
         self.nonces = Recent[str, None](MAX_NONCES)
 
     def get(self, key: bytes) -> Siblings:
@@ -54,6 +55,7 @@ class Replica:
         if not self._can_store(key) or not m.fits_limit(merged):
             return False
         if merged != self.get(key):
+            self.revision += 1
             self.members.ctx.emit(Updated(key, None))
         self.store(key, merged, home)
         return True
@@ -76,12 +78,17 @@ class Replica:
         up = set(self.members.up)
         return [key for key, homes in self.hints.items() if not up.isdisjoint(homes)]
 
+    def count_hints(self, home: Address) -> int:
+        """Return how many keys are yet to be handed off to a replica."""
+        return sum(home in homes for homes in self.hints.values())
+
     async def hand_off(self, key: bytes) -> None:
         """Deliver a hinted key to its live replicas; delete it once all have it."""
         for home in sorted(self.hints.get(key, set()) & self.members.up.keys()):
             state = self.data[key]
             write = partial(m.Write, key=key, siblings=state, home=home)
             written = await self.members.ask(home, write, m.Written)
+            self.sync_with_ring()  # a node that has just joined may need the key too
             if written and key in self.hints and self.data[key] == state:
                 self.hints[key].discard(home)
                 if not self.hints[key]:

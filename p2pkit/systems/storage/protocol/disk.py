@@ -16,12 +16,14 @@ class Disk:
     def __init__(self, config: StorageConfig) -> None:
         self.config = config
         self.used_bytes = 0
+        self.revision = 0  # counts changes, which must be saved before a reply
         self.fragments: dict[bytes, Fragment] = {}
         self._partial: dict[tuple[bytes, int], bytearray] = {}
         self._partial_bytes = 0
 
     def store(self, key: bytes, fragment: Fragment) -> None:
         self.drop(key)
+        self.revision += 1
         self.fragments[key] = fragment
         self.used_bytes += len(fragment.data) + ENTRY_BYTES
 

@@ -116,6 +116,10 @@ class Storage(members.Member):
         }
         return {"fragments": held, "used_bytes": self.disk.used_bytes}
 
+    @property
+    def _revision(self) -> int:
+        return self.disk.revision
+
     def save(self) -> bytes:
         """Save the membership table and the fragments."""
         state = self.members.saved(), self.config.k, self.disk.fragments
