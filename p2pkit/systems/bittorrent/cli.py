@@ -106,20 +106,36 @@ def prepare(plan: NodePlan, *, share: Sequence[Path] = ()) -> Service:
 
 
 def _files_to_share(path: Path) -> list[File]:
-    """List the files to share, without attributes if an existing torrent has none."""
-    files, skipped = torrents.files_in(path)
+    """List the files of the torrent beside a path, or else those not hidden."""
+    found, skipped = torrents.files_in(path)
     for name in skipped:
         warn(
             f"{name} is not shared: it is no readable file, or links out of the folder"
         )
-    plain = [File(file.path, file.length) for file in files if file.link is None]
-    with suppress(P2PError, OSError):  # `_write_torrent` reports a conflicting file
-        earlier = _read_torrent(_torrent_path(path)).files
-        if [
-            replace(file, root=b"") for file in earlier if not file.is_padding
-        ] == plain:
-            return plain
+    files = _as_published(path, found) or [
+        file for file in found if not torrents.is_hidden(file)
+    ]
+    shared = {file.path for file in files}
+    hidden = sum(torrents.is_hidden(file) for file in found if file.path not in shared)
+    if hidden:
+        warn(f"hidden files, such as .env or those in .git, are not shared: {hidden:,}")
     return files
+
+
+def _as_published(path: Path, found: list[File]) -> list[File]:
+    """Return the files as an existing torrent lists them; none if they have changed.
+
+    It may list hidden files, and may lack links and attributes.
+    """
+    try:
+        listed = _read_torrent(_torrent_path(path)).files
+    except (P2PError, OSError):  # `_write_torrent` reports a conflicting file
+        return []
+    earlier = [replace(file, root=b"") for file in listed if not file.is_padding]
+    paths = {file.path for file in earlier}
+    files = [x for x in found if x.path in paths or not torrents.is_hidden(x)]
+    plain = [File(file.path, file.length) for file in files if file.link is None]
+    return earlier if earlier in (files, plain) else []
 
 
 def _torrent_path(path: Path) -> Path:
@@ -240,7 +256,7 @@ class Downloader:
             else:
                 metainfo = await self._fetch_metadata(wanted, node)
             store = self._servers.enter_context(torrents.open_store(metainfo, folder))
-            with _destination.locked(store):
+            with _destination.locked(metainfo.name, store):
                 fetched = await self._fetch_pieces(metainfo, store, node)
                 path = torrents.finalize(metainfo, store)
             stopped = Operation[None]("play")
@@ -275,6 +291,8 @@ class Downloader:
         self, metainfo: Metainfo, store: torrents.FileStore, node: NetNode
     ) -> int:
         """Download the missing pieces; return their total size in bytes."""
+        _report_renamed(metainfo.files, store.files)
+        _destination.adopt_old_part(metainfo, store)
         pieces = 0
         conflict = _destination.find_conflict(store)
         if store.root.exists() and not conflict:
@@ -288,9 +306,6 @@ class Downloader:
                 "move it, or choose another folder"
             )
             raise LocalProtocolError(reason)
-        for leftover in _destination.leftovers(store):
-            name = metainfo.name / leftover
-            warn(f"{name} is not in this torrent: another download may have left it")
         if is_whole and not self.http:
             return 0
         length = sum(map(metainfo.piece_size, range(metainfo.count)))
@@ -356,6 +371,16 @@ class Downloader:
         elif isinstance(record.event, core.Crashed):
             self._crash = record.event
             self._ended.set()
+
+
+def _report_renamed(files: Sequence[File], local_files: Sequence[File]) -> None:
+    renamed = [
+        ("/".join(file.path), "/".join(local.path))
+        for file, local in zip(files, local_files, strict=True)
+        if file.path != local.path
+    ]
+    for name, local_name in renamed[: untrusted.MAX_WARNINGS]:
+        warn(f"the name {name!r} is saved as {local_name!r}")
 
 
 def _unique_loopback(contacts: Sequence[Address]) -> Address:

@@ -16,6 +16,7 @@ from p2pkit.cli.node import NAME, NodePlan, Service, require_loopback, run_loop
 from p2pkit.core import Address, LocalProtocolError, Operation, P2PError, parse_address
 from p2pkit.net import Network
 from p2pkit.net.node import NetNode
+from p2pkit.systems._downloads import safe_name
 from p2pkit.systems.edonkey import protocol, service
 from p2pkit.systems.edonkey.protocol.files import File
 from p2pkit.systems.edonkey.protocol.messages import high_id
@@ -67,7 +68,7 @@ def run_get(
     for address in (*servers, *sources):
         high_id(address[0])  # refuses IPv6
         require_loopback(address, outside=outside)
-    path = folder / link.name
+    path = folder / safe_name(link.name)
     fetched = 0
     if not service.has_content(path, link):
         if not servers and not sources:

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from p2pkit.core import LocalProtocolError, P2PError
 from p2pkit.core.errors import os_errors_as
-from p2pkit.systems._locks import lock_download
+from p2pkit.systems._downloads import lock_download, safe_name
 from p2pkit.systems.edonkey.protocol.config import PART_BYTES
 from p2pkit.systems.edonkey.protocol.files import Ed2kLink, File
 
@@ -83,7 +83,7 @@ def open_part_file(link: Ed2kLink, folder: Path) -> Iterator[File]:
 
     It holds only content, at the final offsets: hashing shows which parts are present.
     """
-    target = folder / link.name
+    target = folder / safe_name(link.name)
     part = folder / f"{link.hash.hex().upper()}.part"
     _require_unused(target)
     folder.mkdir(parents=True, exist_ok=True)

@@ -25,6 +25,7 @@ from p2pkit.cli.node import (
 from p2pkit.core import Address, Operation, Record
 from p2pkit.net import Network
 from p2pkit.net.node import NetNode
+from p2pkit.systems._downloads import lock_download, safe_name
 from p2pkit.systems.ipfs.gateway import answer
 from p2pkit.systems.ipfs.protocol import BlockReceived, Blocks, Cid, Ipfs, import_car
 from p2pkit.systems.ipfs.protocol.cid import ContentError, parse_path
@@ -86,7 +87,7 @@ def run_get(
     if what.lower().endswith(".car") and not (peers or bootstrap):
         with Path(what).open("rb") as file, open_blocks(folder) as stored:
             for root in import_car(file, stored):
-                write_path(root, stored, folder / str(root))
+                write_path(root, stored, folder / str(root), warn)
                 _report(root, folder / str(root), 0)
         return
     root, names = parse_path(what)
@@ -96,14 +97,17 @@ def run_get(
         raise core.LocalProtocolError(reason)
     for contact in contacts:
         require_loopback(contact.address, outside=outside)
-    path = folder / decode_name(encode_name(names[-1] if names else str(root)))
+    name = decode_name(encode_name(names[-1] if names else str(root)))
+    path = folder / safe_name(name)
     if not names and has_cid(path, root):
         _report(root, path, 0)
         return
-    with _resumable_store(folder / f"{root}.part") as blocks:
+    folder.mkdir(parents=True, exist_ok=True)
+    part = folder / f"{root}.part"
+    with lock_download(part), _resumable_store(part) as blocks:
         before = blocks.size_bytes
         cid = run_loop(lambda: _fetch(what, blocks, contacts, outside=outside))
-        write_path(cid, blocks, path)
+        write_path(cid, blocks, path, warn)
     _report(cid, path, blocks.size_bytes - before)
 
 

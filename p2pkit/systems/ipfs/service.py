@@ -3,13 +3,14 @@
 import os
 import shutil
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import IO
 
 from p2pkit.core import LocalProtocolError
 from p2pkit.core.errors import os_errors_as
+from p2pkit.systems._downloads import local_names
 from p2pkit.systems.ipfs.protocol import car
 from p2pkit.systems.ipfs.protocol.cid import Cid, ContentError
 from p2pkit.systems.ipfs.protocol.dag import Blocks, NotFound, StoreFull, measure
@@ -107,12 +108,20 @@ def has_cid(path: Path, cid: Cid) -> bool:
     return os.path.lexists(path) and cid in cids
 
 
-def write_path(root: Cid, blocks: Blocks, path: Path | str) -> None:
-    """Write a file or folder atomically, never overwriting different content."""
+def write_path(
+    root: Cid,
+    blocks: Blocks,
+    path: Path | str,
+    on_rename: Callable[[str], object] = lambda _: None,
+) -> None:
+    """Write a file or folder atomically, never overwriting different content.
+
+    `on_rename` gets a message for each name that cannot be kept on this disk.
+    """
     measure(blocks, root)
     path = Path(path)
     with tempfile.TemporaryDirectory(".part", ".", path.parent) as scratch:
-        _extract(root, blocks, extracted := Path(scratch, path.name))
+        _extract(root, blocks, extracted := Path(scratch, path.name), on_rename)
         if not os.path.lexists(path):
             extracted.rename(path)
         elif add_path(path, hidden=True) != add_path(extracted, hidden=True):
@@ -123,16 +132,18 @@ def write_path(root: Cid, blocks: Blocks, path: Path | str) -> None:
             raise LocalProtocolError(reason)
 
 
-def _extract(cid: Cid, blocks: Blocks, path: Path) -> None:
+def _extract(
+    cid: Cid, blocks: Blocks, path: Path, warn: Callable[[str], object]
+) -> None:
     """Create `path`, failing if it exists, so that no symlink is ever followed."""
     node = blocks.node(cid)
     if node.is_folder:
         path.mkdir()
-        for name, child in entries(blocks, cid).items():
-            if (path / name).name != name:  # Windows has more separators
-                reason = f"{name!r} is no name inside a folder on this system"
-                raise ContentError(reason)
-            _extract(child, blocks, path / name)
+        children = entries(blocks, cid)
+        for name, local in local_names(children, path).items():
+            if local != name:
+                warn(f"the name {name[:60]!r} is saved as {local[:60]!r}")
+            _extract(children[name], blocks, path / local, warn)
     elif node.kind is Kind.SYMLINK:
         path.symlink_to(os.fsdecode(node.data))
     else:

@@ -2,21 +2,22 @@
 
 import errno
 import json
-import os
 import subprocess
 from pathlib import Path
 
 import pytest
 
 from p2pkit.core import LocalProtocolError
-from p2pkit.systems.bittorrent.protocol import File
+from p2pkit.systems.bittorrent.cli import _files_to_share
+from p2pkit.systems.bittorrent.protocol import File, Magnet
 from p2pkit.systems.bittorrent.service._destination import locked
-from p2pkit.systems.bittorrent.service.torrents import FileStore
+from p2pkit.systems.bittorrent.service.torrents import FileStore, describe_path
 from tests.support.command_line import COMMAND
 
 pytestmark = [pytest.mark.sockets, pytest.mark.slow]
 
-PART = "notes.p2pkit-part"
+PART = "notes.INFOHASH.p2pkit-part"
+OLD_PART = "notes.p2pkit-part"
 
 # A tree maps paths to content, to a `Path` for a link, or to None for a folder.
 FILE = {"notes": b"text"}
@@ -52,8 +53,13 @@ def read(folder):
     return tree
 
 
-def as_partial(tree):
-    return {name.replace("notes", PART): entry for name, entry in tree.items()}
+def as_partial(tree, part=PART):
+    return {name.replace("notes", part): entry for name, entry in tree.items()}
+
+
+def for_torrent(magnet, tree):
+    infohash = Magnet.read(magnet).infohash.hex()
+    return {name.replace("INFOHASH", infohash): entry for name, entry in tree.items()}
 
 
 @pytest.fixture
@@ -94,10 +100,11 @@ CONFLICTS = {
 
 @pytest.mark.parametrize(("shared", "present"), CONFLICTS.values(), ids=CONFLICTS)
 def test_refuses_other_content_and_leaves_it(p2pkit, share, into, shared, present):
-    write(into, present)
+    magnet = share(shared)
+    write(into, for_torrent(magnet, present))
     before = read(into)
 
-    done = p2pkit("get", share(shared), "--into", str(into))
+    done = p2pkit("get", magnet, "--into", str(into))
 
     assert (done.returncode, done.stdout) == (1, "")
     assert "already exists with different content: move it" in done.stderr
@@ -127,6 +134,7 @@ STARTS = {
     "shorter partial": ({f"{PART}/a": b"te"}, True),
     "partial with other bytes": ({f"{PART}/a": b"next"}, True),
     "whole partial": (as_partial(FOLDER), False),
+    "partial of 1.2.4": (as_partial(FOLDER, OLD_PART), False),
     "partial with an older link": ({f"{PART}/latest": Path("old")}, True),
     "lock of a killed process": ({"notes.p2pkit-lock": b""}, True),
 }
@@ -135,15 +143,14 @@ STARTS = {
 @pytest.mark.parametrize("version", ["v1", "hybrid"])
 @pytest.mark.parametrize(("present", "fetches"), STARTS.values(), ids=STARTS)
 def test_completes_what_is_there(p2pkit, share, into, present, fetches, version):
-    write(into, present)
     magnet = share(FOLDER, "--set", f"version={version}")
+    write(into, for_torrent(magnet, present))
 
     done = p2pkit("get", magnet, "--into", str(into))
 
     assert done.returncode == 0, done.stderr
     assert bool(json.loads(done.stdout)["fetched"]) == fetches
     assert read(into) == FOLDER
-    assert "another download" not in done.stderr
 
 
 def test_accepts_a_link_to_a_right_copy(p2pkit, share, into):
@@ -156,15 +163,49 @@ def test_accepts_a_link_to_a_right_copy(p2pkit, share, into):
     assert read(into) == present
 
 
-def test_warns_of_a_leftover_file_and_keeps_it(p2pkit, share, into):
-    write(into, {f"{PART}/sub/old": b"old"})
+def test_leaves_the_partial_download_of_another_torrent(p2pkit, share, into):
+    other = {"notes/a": b"next", "notes/old": b"old"}
+    write(into, for_torrent(share(other), as_partial(other)))
+    write(into, as_partial(other, OLD_PART))
+    before = read(into)
 
     done = p2pkit("get", share(FOLDER), "--into", str(into))
 
     assert done.returncode == 0, done.stderr
-    name = os.path.join("notes", "sub", "old")
-    assert f"{name} is not in this torrent" in done.stderr
-    assert read(into) == FOLDER | {"notes/sub/old": b"old"}
+    assert read(into) == before | FOLDER
+
+
+def test_renames_what_is_no_file_name_on_windows(p2pkit, share, into):
+    tree = {"notes/C:x": b"1", "notes/C_x": b"2", "notes/NUL/a": b"3"}
+    tree["notes/link"] = Path("NUL/a")
+    write(into, as_partial(tree, OLD_PART))
+
+    done = p2pkit("get", share(tree), "--into", str(into))
+
+    assert json.loads(done.stdout)["fetched"] == 0
+    assert "'C:x' is saved as 'C_x.1'" in done.stderr
+    assert read(into / "notes") == {
+        "C_x.1": b"1",
+        "C_x": b"2",
+        "NUL_": None,
+        "NUL_/a": b"3",
+        "link": Path("NUL_/a"),
+    }
+
+
+def test_hidden_files_are_shared_only_if_a_torrent_lists_them(tmp_path, capsys):
+    write(tmp_path, {"notes/a": b"1", "notes/.env": b"2", "notes/.git/HEAD": b"3"})
+    folder = tmp_path / "notes"
+
+    assert [file.path for file in _files_to_share(folder)] == [("a",)]
+    assert "are not shared: 2" in capsys.readouterr().err
+
+    listed = [File((".env",), 1), File(("a",), 1)]
+    metainfo, _ = describe_path(folder, lambda _: None, files=listed)
+    (tmp_path / "notes.torrent").write_bytes(metainfo.torrent())
+
+    assert _files_to_share(folder) == listed
+    assert "are not shared: 1" in capsys.readouterr().err
 
 
 def test_refuses_a_second_download_to_one_name(p2pkit, share, into):
@@ -180,23 +221,23 @@ def test_refuses_a_second_download_to_one_name(p2pkit, share, into):
 
     assert (done.returncode, done.stdout) == (1, "")
     assert "another process is downloading to" in done.stderr
-    assert read(into).keys() <= {PART}
-    assert b"2" not in read(into).get(PART, b"")
+    assert read(into).keys() <= for_torrent(slow, {PART: b""}).keys()
+    assert not any(b"2" in content for content in read(into).values())
 
 
 def test_a_refused_download_leaves_the_lock_in_force(tmp_path):
     store = FileStore([File((), 4)], tmp_path / PART, is_part=True)
 
-    with locked(store):
+    with locked("notes", store):
         for _ in range(2):
             with pytest.raises(LocalProtocolError, match="another process"):
-                locked(store).__enter__()
+                locked("notes", store).__enter__()
 
 
 def test_a_file_of_the_user_with_the_name_of_the_lock_is_kept(tmp_path):
     write(tmp_path, {"notes.p2pkit-lock": b"mine"})
 
-    with locked(FileStore([File((), 4)], tmp_path / PART, is_part=True)):
+    with locked("notes", FileStore([File((), 4)], tmp_path / PART, is_part=True)):
         pass
 
     assert read(tmp_path) == {"notes.p2pkit-lock": b"mine"}
@@ -209,9 +250,12 @@ def test_a_file_system_without_locks_allows_one_download(tmp_path, monkeypatch):
     monkeypatch.setattr(pytest.importorskip("fcntl"), "flock", flock)
     store = FileStore([File((), 4)], tmp_path / PART, is_part=True)
 
-    with store, locked(store):
+    with store, locked("notes", store):
         store.write(0, b"text")
-        with pytest.raises(LocalProtocolError, match="another process"), locked(store):
+        with (
+            pytest.raises(LocalProtocolError, match="another process"),
+            locked("notes", store),
+        ):
             pass
 
     assert read(tmp_path) == {PART: b"text"}

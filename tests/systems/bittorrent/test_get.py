@@ -135,14 +135,14 @@ def test_killed_download_resumes_without_refetching(
 ) -> None:
     node = start_node("--share", str(shared), protocol="bittorrent")
     magnet = node.wait_for("sharing")["magnet"]
-    part = tmp_path / "lecture.mp4.p2pkit-part"
+    metainfo, _ = describe_path(shared, lambda size: None)
+    part = open_store(metainfo, tmp_path).root
     first = subprocess.Popen([*COMMAND, "get", magnet, "--into", str(tmp_path)])
     deadline_s = time.monotonic() + 15
     while not (part.exists() and part.stat().st_blocks) and first.poll() is None:
         assert time.monotonic() < deadline_s
     first.kill()
     first.wait(10)
-    metainfo, _ = describe_path(shared, lambda size: None)
     with open_store(metainfo, tmp_path) as store:
         pieces = asyncio.run(verify_pieces(metainfo, store, lambda size: None))
 

@@ -1,18 +1,45 @@
 """Checks of a download's place on disk, for faults that no piece's hash shows."""
 
 import os
-from collections.abc import Iterator
 from contextlib import AbstractContextManager, nullcontext
 from pathlib import Path
 
-from p2pkit.systems._locks import lock_download
-from p2pkit.systems.bittorrent.protocol import File
-from p2pkit.systems.bittorrent.service.torrents import FileStore
+from p2pkit.systems._downloads import lock_download, safe_name
+from p2pkit.systems.bittorrent.protocol import File, Metainfo
+from p2pkit.systems.bittorrent.protocol.pieces import is_valid_piece
+from p2pkit.systems.bittorrent.protocol.untrusted import MAX_NAME_BYTES, truncate_name
+from p2pkit.systems.bittorrent.service.torrents import PART_SUFFIX, FileStore
 
 
-def locked(store: FileStore) -> AbstractContextManager[None]:
-    """Keep other processes from a download, if it is partial."""
-    return lock_download(store.root) if store.is_part else nullcontext()
+def locked(name: str, store: FileStore) -> AbstractContextManager[None]:
+    """Keep other processes from downloading to a name, if the store is partial."""
+    part = store.root.with_name(truncate_name(safe_name(name)) + PART_SUFFIX)
+    return lock_download(part) if store.is_part else nullcontext()
+
+
+def adopt_old_part(metainfo: Metainfo, store: FileStore) -> None:
+    """Move this torrent's files into `store` from a partial download of p2pkit 1.
+
+    Its name has no infohash, so only a valid piece shows that it is of this torrent.
+    """
+    name = metainfo.name + PART_SUFFIX
+    if len(name.encode()) > MAX_NAME_BYTES:
+        name = f"{truncate_name(metainfo.name, 200)}.{metainfo.infohash.hex()[:8]}"
+        name += PART_SUFFIX
+    names = {name, *(part for file in metainfo.files for part in file.path)}
+    if os.name == "nt" and any(safe_name(part) != part for part in names):
+        return
+    root = store.root.parent / name
+    if os.path.lexists(store.root) or not os.path.lexists(root):
+        return
+    with FileStore(metainfo.files, root, is_part=True) as old:
+        valid = (is_valid_piece(metainfo, old, i) for i in range(metainfo.count))
+        if find_conflict(old) or not any(valid):
+            return
+    for file, local in zip(metainfo.files, store.files, strict=True):
+        source = root.joinpath(*file.path)
+        if not file.is_padding and os.path.lexists(source):
+            os.renames(source, store.root.joinpath(*local.path))
 
 
 def find_conflict(store: FileStore) -> Path | None:
@@ -39,12 +66,3 @@ def _fits(path: Path, file: File | None, store: FileStore) -> bool:
     if file is None:
         return path.is_dir()
     return path.is_file() and path.stat().st_size <= file.length
-
-
-def leftovers(store: FileStore) -> Iterator[Path]:
-    """Yield the files in a partial download that its torrent does not list."""
-    listed = {file.path for file in store.files}
-    for path in sorted(store.root.rglob("*")) if store.is_part else ():
-        inside = path.relative_to(store.root)
-        if inside.parts not in listed and (path.is_symlink() or not path.is_dir()):
-            yield inside

@@ -8,14 +8,18 @@ complete, and no existing file is overwritten.
 import asyncio
 import os
 from bisect import bisect_right
+from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from io import FileIO
 from itertools import accumulate
 from pathlib import Path
 
+from msgspec.structs import replace
+
 from p2pkit.core import LocalProtocolError, TransportError
 from p2pkit.core.errors import Closing
+from p2pkit.systems._downloads import local_names, safe_name
 from p2pkit.systems.bittorrent.protocol import File, Metainfo
 from p2pkit.systems.bittorrent.protocol.messages import Version
 from p2pkit.systems.bittorrent.protocol.metainfo import (
@@ -27,7 +31,7 @@ from p2pkit.systems.bittorrent.protocol.pieces import (
     is_valid_piece,
     metainfo_of_store,
 )
-from p2pkit.systems.bittorrent.protocol.untrusted import MAX_NAME_BYTES, truncate_name
+from p2pkit.systems.bittorrent.protocol.untrusted import truncate_name
 
 MAX_OPEN_FILES = 32
 """Maximum number of open files per torrent."""
@@ -211,21 +215,39 @@ def open_store(metainfo: Metainfo, folder: Path) -> FileStore:
 
     Check its pieces with `verify_pieces`, and call `finalize` once it is complete.
     """
-    whole = folder / metainfo.name
+    files = _local_files(metainfo.files, folder)
+    whole = folder / safe_name(metainfo.name)
     if os.path.lexists(whole):
-        return FileStore(metainfo.files, whole)
-    name = metainfo.name + PART_SUFFIX
-    if len(name.encode()) > MAX_NAME_BYTES:
-        name = f"{truncate_name(metainfo.name, 200)}.{metainfo.infohash.hex()[:8]}"
-        name += PART_SUFFIX
-    return FileStore(metainfo.files, folder / name, is_part=True)
+        return FileStore(files, whole)
+    name = f"{truncate_name(whole.name, 200)}.{metainfo.infohash.hex()}{PART_SUFFIX}"
+    return FileStore(files, folder / name, is_part=True)
+
+
+def _local_files(files: Sequence[File], folder: Path) -> list[File]:
+    """Return a torrent's files under the names that they get in a folder."""
+    entries: dict[tuple[str, ...], set[str]] = defaultdict(set)
+    for file in files:
+        for depth, name in enumerate(file.path):
+            entries[file.path[:depth]].add(name)
+    names = {parent: local_names(inside, folder) for parent, inside in entries.items()}
+
+    def local(path: tuple[str, ...]) -> tuple[str, ...]:
+        return tuple(
+            names.get(path[:depth], {}).get(name) or safe_name(name)
+            for depth, name in enumerate(path)
+        )
+
+    return [
+        replace(file, path=local(file.path), link=file.link and local(file.link))
+        for file in files
+    ]
 
 
 def finalize(metainfo: Metainfo, store: FileStore) -> Path:
     """Give complete content its empty files, links and final name; return the path."""
     if store.is_part:
         store.finish()
-        whole = store.root.with_name(metainfo.name)
+        whole = store.root.with_name(safe_name(metainfo.name))
         if os.path.lexists(whole):
             reason = f"{whole} has come to be meanwhile: the content is in {store.root}"
             raise LocalProtocolError(reason)
@@ -266,9 +288,9 @@ def describe_path(
 ) -> tuple[Metainfo, FileStore]:
     """Return the metainfo of a file or folder, and its store.
 
-    `files`: those to include; by default all that `files_in` finds.
+    `files`: those to include; by default those of `files_in` that are not hidden.
     """
-    files = files or files_in(path)[0]
+    files = files or [file for file in files_in(path)[0] if not is_hidden(file)]
     if not (length := sum(file.length for file in files)):
         reason = f"{path} has no content to share"
         raise LocalProtocolError(reason)
@@ -302,6 +324,11 @@ def files_in(path: Path) -> tuple[list[File], list[Path]]:
         elif child.is_symlink() or not child.is_dir() or not os.access(child, os.R_OK):
             skipped.append(child)
     return files, skipped
+
+
+def is_hidden(file: File) -> bool:
+    """Return whether a name in a file's path, or in its target, begins with a dot."""
+    return any(name.startswith(".") for name in (*file.path, *(file.link or ())))
 
 
 def _file(path: Path, parts: tuple[str, ...]) -> File:
