@@ -30,7 +30,8 @@ class Exposure(NamedTuple):
     killed: frozenset[int] = frozenset()
     outage_s: float = 0.0  # the longest time that a node was down or cut off
     max_down: int = 0  # the most nodes that were down at once
-    notes: tuple[str, ...] = ()  # caveats, each to follow "in 3 seeds, "
+    notes: tuple[str, ...] = ()  # on coverage, each to follow "in 3 seeds, "
+    gaps: tuple[str, ...] = ()  # likewise, what the trial asks for and the run lacks
 
 
 def effective_faults(faults: Iterable[Step], nodes: int) -> list[Step]:
@@ -76,7 +77,7 @@ def aim_names(aims: Iterable[Aim]) -> list[str]:
     return [x + f" (aim {n})" * (names.count(x) > 1) for n, x in enumerate(names, 1)]
 
 
-def exposure(faults: Sequence[Step], ends_s: float, notes: Iterable[str]) -> Exposure:
+def exposure(faults: Sequence[Step], ends_s: float) -> Exposure:
     """Measure the faults of a run that ended at `ends_s`."""
     down: dict[int, float] = {}  # until when each node is down
     outage_s = 0.0
@@ -92,7 +93,7 @@ def exposure(faults: Sequence[Step], ends_s: float, notes: Iterable[str]) -> Exp
     killed = frozenset(
         fault.args[0] for fault in faults if FAULTS[fault.do].crashes_node
     )
-    return Exposure(killed, outage_s, max_down, tuple(notes))
+    return Exposure(killed, outage_s, max_down)
 
 
 def describe_limits(runs: Sequence[Exposure], nodes: int, calls: Operations) -> str:
@@ -107,7 +108,7 @@ def describe_limits(runs: Sequence[Exposure], nodes: int, calls: Operations) -> 
     parts += [f"an outage of more than {outage_s:.3g} s" if outage_s else "an outage"]
     parts += [f"{down + 1} nodes down at once"] if 0 < down < nodes else []
     share = calls.ok * 100 // max(1, sum(calls))
-    notes = Counter(note for run in runs for note in run.notes)
+    notes = Counter(note for run in runs for note in (*run.gaps, *run.notes))
     lines = [f"In {n:,} of {len(runs):,} seeds, {note}." for note, n in notes.items()]
     last = f"Not exercised: {'; '.join(parts)}. {share}% of calls succeeded."
     return "\n".join([*lines, last])

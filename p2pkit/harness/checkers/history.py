@@ -203,7 +203,7 @@ def _check_per_key(
             evidence["keys_read"] = {repr(k): _reveals_state(model, x) for k, x in both}
         writes = (model.write, model.cas) if isinstance(model, Register) else ()
         if writes and all(call.verb not in writes for call in calls):
-            evidence["caveat"] = f"the check that {name} saw no write"
+            evidence["gap"] = f"the check that {name} saw no write"
         return Verdict(name, len(parts), len(parts), "", evidence)
 
     return _with_required_methods(model, claim)
@@ -362,7 +362,7 @@ def converges(look: Callable[[Any], Any]) -> Claim:
             return Verdict(name, 0, 0, f"{first} has {missing}: {advice}.")
         if not others:
             only = "None" if values[first] is None else "one node" * (len(values) == 1)
-            evidence = {"caveat": f"converges compared only {only}"} if only else {}
+            evidence = {"gap": f"converges compared only {only}"} if only else {}
             return Verdict(name, len(values), len(values), "", evidence)
         detail = ", and ".join(
             f"{node} has {shown(values[node])}" for node in (first, others[0])

@@ -3,8 +3,8 @@
 A call ``txn(steps) -> steps`` runs ``["r", key, value]`` and either ``["append", key,
 element]`` on lists or ``["w", key, value]`` on registers. Written values are unique per
 key. A list reveals the order of all its versions. A register does not, so its graph has
-only the orders that can be proved. For strict serializability a search for a serial
-order then decides; otherwise the verdict says that an anomaly can be missed.
+only the orders that can be proved. From snapshot isolation upward a search for the
+other orders then decides; if it gives up, the verdict is inconclusive.
 
 An unwritten register may read as None or 0. A history in which no transaction reads
 what another wrote is inconclusive.
@@ -19,12 +19,15 @@ from collections import defaultdict, deque
 from collections.abc import Hashable, Iterator, Sequence
 from functools import partial
 from graphlib import CycleError, TopologicalSorter
-from itertools import pairwise, permutations
+from itertools import combinations, groupby, pairwise, permutations
+from math import comb
+from operator import itemgetter
 from typing import Any
 
 from p2pkit.core import brief
 from p2pkit.harness.checkers.eventual import violation
 from p2pkit.harness.checkers.linearize import Action, Undecided, intervals, search
+from p2pkit.harness.checkers.version_orders import Choice, Edges, find_contradiction
 from p2pkit.observe.calls import Call
 from p2pkit.observe.values import frozen
 from p2pkit.observe.verdict import Verdict
@@ -55,6 +58,9 @@ MAX_CYCLE_STARTS = 20
 MAX_SEARCH_TRANSACTIONS = 20_000
 """Maximum transactions in the search for a serial order; memory is quadratic."""
 
+MAX_WRITE_PAIRS = 500_000
+"""Maximum pairs of writes to one key, over all keys, whose order is searched for."""
+
 Anomalies = Iterator[tuple[int, str, *tuple[int, ...]]]
 """Anomalies as (lowest isolation level violated, description, *transactions)."""
 
@@ -82,21 +88,22 @@ def isolated(calls: Sequence[Call], model: str) -> Verdict:
         if level >= forbidden_from:
             proof = (history.calls[number] for number in numbers)
             return violation(claim, 0, 1, what, *proof)
-    notes = ["Reads of 0 count as unwritten."] * history.has_zeros
     if not history.is_list and level >= SNAPSHOT:
         try:
             if stuck := history.unexplained():
-                what = "No serial order explains the last of these transactions:"
+                what = "No order of the writes explains these transactions:"
                 return violation(claim, 0, 1, what, *stuck)
         except Undecided:
-            notes.append(
-                "Only the provable orders of writes were checked, so an anomaly can "
-                "be missed; txn-list-append reveals them all."
+            detail = (
+                "The search for an order of the writes gave up: lower --time-limit, "
+                "--rate or --max-writes-per-key, or use txn-list-append."
             )
+            return Verdict(claim, 0, 0, detail)
     if not history.has_cross_reads:
         return Verdict(claim, 0, 0, "No transaction read what another had written.")
     done = sum(call.outcome == "ok" for call in history.calls)
-    return Verdict(claim, done, done, " ".join(notes))
+    note = "Reads of 0 count as unwritten." if history.has_zeros else ""
+    return Verdict(claim, done, done, note)
 
 
 class _Transactions:
@@ -137,19 +144,86 @@ class _Transactions:
         if self.is_list:
             yield from self._list_orders()
         else:
+            yield from self._fractured_reads()
             self._register_orders()
         for level in range(self.level + 1):  # report a cycle at its weakest level
             if cycle := _find_cycle(graph := self._graph(level)):
                 yield level, *_describe_cycle(graph, cycle)
 
     def unexplained(self) -> list[Call]:
-        """Search for a serial order of register transactions that have no `anomalies`.
+        """Search for an order of register transactions that have no `anomalies`.
 
         Returns a counterexample, or nothing; raises `Undecided` if it cannot decide.
+        """
+        if len(self.calls) > MAX_SEARCH_TRANSACTIONS:
+            raise Undecided
+        if self.level == STRICT:
+            return self._search_in_real_time()
+        return self._search_version_orders()
+
+    def _search_version_orders(self) -> list[Call]:
+        """Search for an order of each key's writes that leaves no forbidden cycle.
+
+        Under snapshot isolation a transaction has a vertex for its begin and one for
+        its commit, and two writers of a key must not overlap.
+        """
+        readers: dict[Hashable, set[int]] = defaultdict(set)  # by key and writer
+        committed = {n for n, call in enumerate(self.calls) if call.outcome == "ok"}
+        for number, key, source in self._first_reads():
+            readers[key, source].add(number)
+            committed.add(number if source is None else source)
+        order = sorted(committed, key=lambda number: self.calls[number].began_s)
+        width = 2 if self.level == SNAPSHOT else 1
+        begin = {number: width * place for place, number in enumerate(order)}
+        commit = {number: begin[number] + width - 1 for number in order}
+        writers = {
+            key: sorted(committed.intersection(final), key=begin.__getitem__)
+            for key, final in self.final_writes.items()
+        }
+        if sum(comb(len(some), 2) for some in writers.values()) > MAX_WRITE_PAIRS:
+            raise Undecided
+
+        def overwrites(key: Any, old: int | None, new: int) -> Edges:
+            edges = [(begin[x], commit[new]) for x in readers[key, old] if x != new]
+            return edges if old is None else [(commit[old], begin[new]), *edges]
+
+        known = [(begin[x], commit[x]) for x in order if begin[x] != commit[x]]
+        choices: list[Choice] = []
+        for key, numbers in writers.items():
+            for number in numbers:
+                known += overwrites(key, None, number)
+                known += [(commit[number], begin[x]) for x in readers[key, number]]
+            choices += [
+                (overwrites(key, a, b), overwrites(key, b, a))
+                for a, b in combinations(numbers, 2)
+            ]
+        cycle = find_contradiction(width * len(order), known, choices)
+        return [self.calls[n] for n in sorted({order[x // width] for x in cycle})]
+
+    def _first_reads(self) -> Iterator[tuple[int, Any, int | None]]:
+        """Yield reader, key and writer for each read that no earlier step answers."""
+        for number, key, is_first, read in self.reads:
+            if is_first:
+                yield number, key, self.writer[key].get(read)
+
+    def _fractured_reads(self) -> Anomalies:
+        """Find reads that mix the writes of two transactions to the same two keys."""
+        for number, reads in groupby(self._first_reads(), itemgetter(0)):
+            sources = [(key, source) for _, key, source in reads if source is not None]
+            for (key, a), (other_key, b) in combinations(sources, 2):
+                if (
+                    a != b
+                    and b in self.final_writes[key]
+                    and a in self.final_writes[other_key]
+                ):
+                    what = f"Fractured read of keys {key} and {other_key}:"
+                    yield SNAPSHOT, what, a, b, number
+
+    def _search_in_real_time(self) -> list[Call]:
+        """Search for a serial order in which each transaction is between its times.
+
         The state is a bit mask of the reads whose value is the current one.
         """
-        if self.level != STRICT or len(self.calls) > MAX_SEARCH_TRANSACTIONS:
-            raise Undecided
         # Masks of reads: by their transaction, their value's writer, and their key
         own, enabled, of_key = (defaultdict[Any, int](int) for _ in range(3))
         for bit, (number, key, is_first, read) in enumerate(self.reads):

@@ -75,13 +75,17 @@ def properties(name: str, given: Any) -> tuple[Claim, ...]:
     return claims
 
 
-def class_attributes(given: Any) -> tuple[str, ...]:
+def variable_names(given: Any) -> tuple[str, ...]:
     """Return one name such as ``Class.attribute``, or several, as a tuple."""
     is_many = isinstance(given, Iterable) and not isinstance(given, str)
     names = tuple(given) if is_many else (given,)
-    wanted = 'accept_shared must list names such as "Validator._cache"'
+    wanted = 'accept_shared must list names such as "CACHE" or "Validator._cache"'
     for name in names:
-        require(isinstance(name, str) and name.count(".") == 1, wanted, name)
+        require(
+            isinstance(name, str) and all(map(str.isidentifier, name.split("."))),
+            wanted,
+            name,
+        )
     return names
 
 

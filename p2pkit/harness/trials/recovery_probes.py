@@ -53,6 +53,7 @@ class Probes:
         self._rounds = 0
         self._client: Client | None = None
         self._clients: dict[int, ClosedLoopClient] = {}
+        self._continued: list[ClosedLoopClient] = []
         self._round_s = FIRST_ROUND_S
         self.client_errors: list[BaseException] = []
 
@@ -65,7 +66,13 @@ class Probes:
         self._clients = {
             existing.node: existing for existing in earlier if not existing.has_ended
         }
+        self._continued = list(self._clients.values())
         self._pace = ClientPacing(self._rate_hz, patience_s, lambda _: True)
+
+    def failed_assertions(self) -> list[AssertionError]:
+        """Return those of earlier clients; a new one may expect an unused system."""
+        errors = (client.error for client in self._continued)
+        return [error for error in errors if isinstance(error, AssertionError)]
 
     def can_call(self, verb: str) -> bool:
         """Return whether the workload may call a method, and not only the plan."""

@@ -111,7 +111,7 @@ def _require_action(step: Step) -> None:
 
 
 class Played(NamedTuple):
-    """The result of one run.
+    """The result of one run; it is true only if every property holds.
 
     Parameters
     ----------
@@ -180,6 +180,9 @@ class Played(NamedTuple):
     def holds(self) -> bool:
         """Whether every property holds; false for an inconclusive run."""
         return all(self.verdicts)
+
+    def __bool__(self) -> bool:
+        return self.holds
 
     @property
     def outcome(self) -> Outcome:

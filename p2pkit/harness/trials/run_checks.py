@@ -12,13 +12,15 @@ from collections.abc import Callable, Iterator
 from dataclasses import replace
 from math import inf
 
-from p2pkit.harness.checkers import coverage, false_passes, judging
+from p2pkit.harness.checkers import coverage, false_passes, judging, shared_variables
 from p2pkit.harness.support import asyncio_programs
 from p2pkit.harness.trials import recovery
 from p2pkit.harness.trials.run_record import RunRecord
 from p2pkit.observe.verdict import Verdict
 
 LIVE_CLAIM = "the nodes keep answering"
+GAP_CLAIM = "the trial tests what it states"
+GAP_ADVICE = "Correct the plan, the property or the workload, or raise lasts_s."
 
 
 def _inconclusive(claim: str, detail: str) -> Verdict:
@@ -69,7 +71,7 @@ def protocol_state(record: RunRecord) -> Iterator[Verdict]:
     ``node.inspect()["state"]``.
     """
     if record.state_reads.is_mistaken:
-        yield _inconclusive("the protocol's state is read", record.state_reads.caveat)
+        yield _inconclusive("the protocol's state is read", record.state_reads.advice)
 
 
 def recovers(record: RunRecord) -> Iterator[Verdict]:
@@ -102,6 +104,24 @@ def recovers(record: RunRecord) -> Iterator[Verdict]:
             yield _inconclusive(recovery.CLAIM, detail)
 
 
+def recovery_violations(record: RunRecord) -> Iterator[Verdict]:
+    """An invariant or a client failed during the further calls that check recovery.
+
+    These calls ignore ``rate_hz``, and may start a client anew. If the trial does not
+    allow for that, pass ``recovers=False``.
+    """
+    probes = record.probes
+    phase = "This happened in the further calls that check recovery"
+    advice = "If the trial does not allow for them, pass recovers=False to the Trial."
+    for verdict in probes.broken_invariants:
+        yield replace(verdict, detail=f"{verdict.detail} {phase}. {advice}")
+    for error in probes.client_errors[:1]:
+        detail = f"A client raised {error!r}. {phase}. {advice}"
+        yield Verdict(
+            "the clients succeed", 0, int(bool(probes.client_assertions)), detail
+        )
+
+
 def deadlock(record: RunRecord) -> Iterator[Verdict]:
     """A node stopped answering a method that it had served, though no fault occurred.
 
@@ -123,7 +143,8 @@ def deadlock(record: RunRecord) -> Iterator[Verdict]:
 def baseline(record: RunRecord) -> Iterator[Verdict]:
     """Even without faults, seed 0 has a crash, a message storm or a deadlock.
 
-    Run seed 0 without the trial's faults, and fix that first.
+    A crash or a storm fails the run. Run seed 0 without the trial's faults, and fix
+    that first.
     """
     if not (record.faults and record.is_recovery_checked and _is_clean(record)):
         return
@@ -132,9 +153,8 @@ def baseline(record: RunRecord) -> Iterator[Verdict]:
         if verdict.claim == LIVE_CLAIM and not record.probes.silent:
             yield replace(verdict, detail=f"In another run, {verdict.detail}")
     for verdict in record.baseline.wrong:
-        yield _inconclusive(
-            verdict.claim, f"Seed 0 fails without faults: {verdict.detail}"
-        )
+        detail = f"Seed 0 fails without faults: {verdict.detail}"
+        yield Verdict(verdict.claim, 0, 1, detail)
 
 
 def asserts_enabled(_: RunRecord) -> Iterator[Verdict]:
@@ -147,18 +167,15 @@ def asserts_enabled(_: RunRecord) -> Iterator[Verdict]:
         yield _inconclusive("asserts are checked", detail)
 
 
-def _task_errors(record: RunRecord) -> false_passes.TaskErrors:
-    is_asyncio = asyncio_programs.is_asyncio(record.protocol)
-    return false_passes.task_errors(record.cluster.trace) if is_asyncio else {}
-
-
 def dead_tasks(record: RunRecord) -> Iterator[Verdict]:
-    """On every node, an asyncio task ended with an error that no fault explains.
+    """An asyncio task ended with an error that no fault explains.
 
     Fix the error. If it is intended, name its exact class in ``expected_errors``.
     """
+    if not asyncio_programs.is_asyncio(record.protocol):
+        return
     cluster = record.cluster
-    errors = _task_errors(record)
+    errors = false_passes.task_errors(cluster.trace)
     calm_until_s = record.began_s + (record.faults[0].at_s if record.faults else inf)
     nodes = len(cluster.run.records)
     dead = list(false_passes.dead_tasks(record.protocol, errors, nodes, calm_until_s))
@@ -168,14 +185,13 @@ def dead_tasks(record: RunRecord) -> Iterator[Verdict]:
 
 
 def own_state(record: RunRecord) -> Iterator[Verdict]:
-    """A node changed a class attribute, which all nodes share.
+    """A class attribute, global variable or default argument has changed.
 
-    Set the attribute on ``self`` instead. If it is harmless, such as a library's cache,
-    pass ``accept_shared=["Class.attribute"]``. Module-level variables are shared too,
-    but a change to them is not detected.
+    All nodes share it: keep the state on ``self`` instead. If the test shares it on
+    purpose, pass its name in ``accept_shared``.
     """
-    yield from false_passes.shared_state(
-        record.protocol, record.class_state, record.accept_shared
+    yield from shared_variables.changes(
+        record.protocol, record.shared_before, record.accept_shared
     )
 
 
@@ -184,6 +200,7 @@ RUN_CHECKS: tuple[Callable[[RunRecord], Iterator[Verdict]], ...] = (
     complete_trace,
     protocol_state,
     recovers,
+    recovery_violations,
     deadlock,
     baseline,
     asserts_enabled,
@@ -192,23 +209,29 @@ RUN_CHECKS: tuple[Callable[[RunRecord], Iterator[Verdict]], ...] = (
 )
 
 
-def caveats(record: RunRecord) -> Iterator[str]:
-    """Yield what limits a pass of this run; each text follows "In 3 of 5 seeds, "."""
+def find_gaps(record: RunRecord) -> Iterator[str]:
+    """Yield the planned steps that did not happen, and the checks that saw nothing."""
     for step in record.plan:
         if step.at_s > record.ends_s:
             yield f"the run ended before '{step}'"
     yield from coverage.describe_idle(record.plan, record.faults, record.struck)
     yield from filter(
-        None, (verdict.evidence.get("caveat") for verdict in record.properties)
+        None, (verdict.evidence.get("gap") for verdict in record.properties)
     )
-    if record.state_reads.caveat and not record.state_reads.is_mistaken:
-        yield record.state_reads.caveat
+
+
+def gap_verdict(gap: str) -> Verdict:
+    """Return the verdict on a run with a gap, which other seeds may close."""
+    return _inconclusive(GAP_CLAIM, f"In this run, {gap}. {GAP_ADVICE}")
+
+
+def caveats(record: RunRecord) -> Iterator[str]:
+    """Yield what a pass does not cover; each text follows "In 3 of 5 seeds, "."""
     if record.has_failed_rejoin:
         yield "a node's bootstrap failed after a restart"
     if record.is_patience_unused:
         yield "patience_s had no effect, as only generator clients wait"
     yield from _recovery_caveats(record)
-    yield from (f"a task died of {name}" for name in _task_errors(record))
 
 
 def _recovery_caveats(record: RunRecord) -> Iterator[str]:
@@ -217,15 +240,9 @@ def _recovery_caveats(record: RunRecord) -> Iterator[str]:
         yield f"recovery was not checked, as {probes.skipped}"
     for verb in probes.late_methods:
         yield f"{verb} succeeded only in further calls after the run"
-    # No verdict, as a client may assume that it starts on an unused system.
-    for error in probes.client_errors:
-        yield f"a client raised {error!r} in the recovery check"
     for unserved in probes.unserved:
         unchecked = f"recovery was not checked for {unserved.verb}"
         if not unserved.is_due:
             yield f"{unchecked}, as it may fail without faults"
         elif not unserved.is_probed:
             yield f"{unchecked}, as clients stopped calling it"
-    # No verdict, as the probes ignore the rate that the trial has set.
-    for claim in probes.broken_invariants:
-        yield f"the recovery check violated {claim!r}"

@@ -30,7 +30,8 @@ class ProbeResults:
     late_methods: Sequence[str] = ()  # those that succeeded only now
     silent: Sequence[Unserved] = ()
     client_errors: Sequence[BaseException] = ()
-    broken_invariants: Sequence[str] = ()
+    client_assertions: Sequence[AssertionError] = ()  # of the run's own clients
+    broken_invariants: Sequence[Verdict] = ()
 
 
 @dataclass
@@ -56,8 +57,8 @@ class RunRecord:
     dropped_events: int
     has_failed_rejoin: bool
     state_reads: StateReads
-    class_state: dict[str, str]  # of the protocol's classes, before the run
-    accept_shared: Sequence[str]  # the class attributes that may change
+    shared_before: dict[str, str]  # what all nodes share, before the run
+    accept_shared: Sequence[str]  # the shared variables that may change
     is_recovery_checked: bool  # whether the trial asks for that
     is_recovery_stated: bool  # whether it names the nodes that must serve
     is_patience_unused: bool

@@ -20,6 +20,7 @@ from p2pkit.harness.faults.nemesis import Nemesis
 from p2pkit.harness.trials.definition import Definition
 from p2pkit.harness.trials.recovery import end_s
 from p2pkit.harness.trials.results import Played, Seeds
+from p2pkit.harness.trials.run_checks import GAP_ADVICE, GAP_CLAIM
 from p2pkit.observe.calls import Operations
 
 MIN_SUCCESS_SHARE = 0.1
@@ -155,6 +156,18 @@ def readable_keys(record: SeedsRecord) -> str:
     return ""
 
 
+def common_gaps(record: SeedsRecord) -> str:
+    """In no seed did a planned step happen, or a property have something to compare.
+
+    Correct the plan, the property or the workload, or raise ``lasts_s``.
+    """
+    gaps = Counter(gap for run in record.runs for gap in run.exposure.gaps)
+    for gap, seeds in gaps.items():
+        if seeds == len(record.runs):
+            return f"In every seed, {gap}. {GAP_ADVICE}"
+    return ""
+
+
 SEED_CHECKS: tuple[Callable[[SeedsRecord], str], ...] = (
     some_calls,
     shared_keys,
@@ -163,12 +176,14 @@ SEED_CHECKS: tuple[Callable[[SeedsRecord], str], ...] = (
     enough_successes,
     enough_kills,
     readable_keys,
+    common_gaps,
 )
 
 
 def summarize(seed: int, played: Played) -> RunSummary:
     """Return what the checks need of a run."""
-    holds = played.holds or (False if played.wrong else None)
+    undecided = [x for x in played.undecided if x.claim != GAP_CLAIM]
+    holds = False if played.wrong else None if undecided else True
     faults = [step for step in played.case.steps if step.do != "call"]
     healed_s = max(map(end_s, faults), default=0.0)
     keys = (verdict.evidence.get("keys_read") for verdict in played.verdicts)
@@ -177,7 +192,7 @@ def summarize(seed: int, played: Played) -> RunSummary:
         holds,
         judging.count_attempts(played.history),
         Operations.of([call for call in played.history if call.began_s >= healed_s]),
-        f"Seed {seed}: {played.undecided[0].line()}" if holds is None else "",
+        f"Seed {seed}: {undecided[0].line()}" if holds is None else "",
         played.is_storm,
         played.reached,
         played.exposure,

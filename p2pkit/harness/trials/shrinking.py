@@ -108,7 +108,8 @@ class Shrinker:
         before = tuple(x for x in steps if played.began_s + x.at_s <= played.broke_s)
         if len(before) < len(steps):
             case = replace(played.case, steps=before)
-            self.played = self._failing_run(self._reruns.play, case) or played
+            again = self._failing_run(self._reruns.play, case)
+            self.played = played if again is None else again
 
     def _run_passes(self) -> None:
         is_aimed = isinstance(self.trial.chaos, Nemesis) and self.played.case.ends_s
@@ -209,9 +210,9 @@ class Shrinker:
         hurried = mix._replace(settles_s=mix.settles_s / 4)  # most runs pass
         improvise = partial(self._reruns.improvise, self.played.case.seed, hurried)
         for luck in takewhile(self._may_go_on, range(tries)):
-            if played := self._failing_run(improvise, luck, usual_s):
+            if (played := self._failing_run(improvise, luck, usual_s)) is not None:
                 case = replace(played.case, ends_s=mix.lasts_s + mix.settles_s)
-                if played := self._failing_run(self._play, case):
+                if (played := self._failing_run(self._play, case)) is not None:
                     return played
         return None
 
@@ -228,7 +229,7 @@ class Shrinker:
         """Return whether the case still fails with these changes; if so, keep it."""
         for luck in takewhile(self._may_go_on, dict.fromkeys(lucks)):
             case = replace(self.played.case, luck=luck, **changes)
-            if again := self._failing_run(self._play, case):
+            if (again := self._failing_run(self._play, case)) is not None:
                 self.played = again
                 return True
         return False

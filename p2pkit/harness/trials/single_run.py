@@ -26,7 +26,7 @@ from p2pkit.core.driver import LazyRng
 from p2pkit.core.trace import dropped_count
 from p2pkit.faults import Link
 from p2pkit.faults.link import Constant
-from p2pkit.harness.checkers import coverage, false_passes, judging
+from p2pkit.harness.checkers import coverage, false_passes, judging, shared_variables
 from p2pkit.harness.faults.aims import MAX_COPIES, AimInjector
 from p2pkit.harness.faults.disk import TORN_NODES
 from p2pkit.harness.faults.message_delays import DeliveryLog, LoggedLink
@@ -42,7 +42,13 @@ from p2pkit.harness.trials.clients import (
 from p2pkit.harness.trials.definition import Definition, rng_for, sort_steps
 from p2pkit.harness.trials.recovery_probes import Probes
 from p2pkit.harness.trials.results import Case, Played
-from p2pkit.harness.trials.run_checks import RUN_CHECKS, caveats, describe_no_success
+from p2pkit.harness.trials.run_checks import (
+    RUN_CHECKS,
+    caveats,
+    describe_no_success,
+    find_gaps,
+    gap_verdict,
+)
 from p2pkit.harness.trials.run_record import Baseline, ProbeResults, RunRecord
 from p2pkit.harness.trials.state_changes import Recording
 from p2pkit.observe import Snapshot
@@ -120,12 +126,12 @@ class Execution:
         cluster = self.cluster
         has_started = False
         with self._limits() as guard:
-            class_state = false_passes.class_state(self.trial.protocol)
+            shared_before = shared_variables.snapshot(self.trial.protocol)
             try:
                 cluster.start()
                 with cluster:
                     has_started = True
-                    played = self._play(class_state, probe)
+                    played = self._play(shared_before, probe)
             except (Storm, watchdog.Stuck) as error:
                 runaway = self._runaway_verdict(error)
                 return self._aborted(judging.no_crash(cluster, error), runaway)
@@ -172,7 +178,7 @@ class Execution:
         return Verdict(judging.NOT_STUCK_CLAIM, 0, 1, detail)
 
     def _play(
-        self, class_state: dict[str, str], probe: Callable[[RunRecord], None]
+        self, shared_before: dict[str, str], probe: Callable[[RunRecord], None]
     ) -> Played:
         cluster = self.cluster
         self._prepare()
@@ -183,7 +189,7 @@ class Execution:
             properties = []
             runaway = self._runaway_verdict(error)
 
-        record = self._record(properties, runaway, class_state)
+        record = self._record(properties, runaway, shared_before)
         played = self._result(record)  # of the workload, without the probes' traffic
         try:
             probe(record)
@@ -197,10 +203,14 @@ class Execution:
             verdicts.append(record.runaway)
         for check in RUN_CHECKS:
             verdicts += check(record)
-        notes = dict.fromkeys(caveats(record))
+        notes = tuple(dict.fromkeys(caveats(record)))
+        gaps = tuple(dict.fromkeys(find_gaps(record)))
+        if self.mix is not None:  # a replay may be shrunk, and then lacks much
+            verdicts += map(gap_verdict, gaps)
+        exposure = coverage.exposure(record.struck, record.ends_s)
         return played._replace(
             verdicts=tuple(verdicts),
-            exposure=coverage.exposure(record.struck, record.ends_s, notes),
+            exposure=exposure._replace(notes=notes, gaps=gaps),
             states=tuple(self._recording.states) if self._recording else (),
             timers=tuple(self._recording.timers) if self._recording else (),
             crash=self._recording.failure if self._recording else None,
@@ -326,7 +336,7 @@ class Execution:
         self,
         properties: list[Verdict],
         runaway: Verdict | None,
-        class_state: dict[str, str],
+        shared_before: dict[str, str],
     ) -> RunRecord:
         trial = self.trial
         cluster = self.cluster
@@ -354,7 +364,7 @@ class Execution:
             dropped_events=dropped_count(cluster.trace),
             has_failed_rejoin=cluster.run.has_failed_rejoin,
             state_reads=self._state_reads,
-            class_state=class_state,
+            shared_before=shared_before,
             accept_shared=trial.accept_shared,
             is_recovery_checked=bool(trial.recovers),
             is_recovery_stated=not isinstance(trial.recovers, bool),
@@ -444,9 +454,10 @@ class Execution:
                     probes, record.history
                 )
         results.client_errors = probes.client_errors
+        results.client_assertions = probes.failed_assertions()
         invariants = self._invariants.verdicts()
         results.broken_invariants = [
-            verdict.claim for verdict in invariants if verdict.total and not verdict
+            verdict for verdict in invariants if verdict.outcome == "fails"
         ]
 
     def _find_unserved(

@@ -145,8 +145,8 @@ class Trial:
     max_handler_s : float
         A run fails if one handler of a node takes this many seconds of real time.
     accept_shared : sequence of str
-        Class attributes that nodes may change, such as a library's cache:
-        ``["Validator._cache"]``. A change to any other makes a run inconclusive.
+        Global variables, class attributes and default arguments that nodes may change:
+        ``["CACHE", "Validator._cache"]``. A change to another makes a run inconclusive.
     **settings
         Settings of the protocol, and options of `Cluster`. If a setting is named like
         an option, say which you mean: ``protocol_patience_s``, ``trial_patience_s``,
@@ -198,7 +198,7 @@ class Trial:
         arguments.require_recovers(recovers, calls, nodes)
         self.recovers = recovers
         self.max_handler_s = max_handler_s
-        self.accept_shared = arguments.class_attributes(accept_shared)
+        self.accept_shared = arguments.variable_names(accept_shared)
         if max_events_hz is None:
             max_events_hz = 50_000 + nodes * min(100 * nodes, 2_000)
         validation.require_counts(max_events_hz=max_events_hz)
@@ -345,7 +345,8 @@ class Trial:
         if played.wrong and not is_early and all(map(_is_eventual, played.wrong)):
             played = self._with_overtime(played, watched)
         if mix and not played.wrong and case.seed % CALM_EVERY == 0:
-            return self._early_violation(case, watched) or played
+            early = self._early_violation(case, watched)
+            return played if early is None else early
         return played
 
     def _calm(self) -> Self:

@@ -1,7 +1,11 @@
-"""A run whose nodes share state through a class attribute is inconclusive."""
+"""A run whose nodes share state through a variable is inconclusive."""
 
 import importlib
+import logging
+import re
 import sys
+from functools import cache
+from itertools import count
 
 import pytest
 
@@ -37,6 +41,61 @@ class Rebinds(Local):
         type(self).value = value
 
 
+STORE = {}
+LAST = None
+IDS = count()
+LIMITS = {"value": 10**6}
+value = []  # a property's own; the nodes have an attribute of this name
+
+
+def remember(new):
+    global LAST
+    LAST = new
+
+
+class SharesGlobal(Local):
+    def write(self, value):
+        STORE["x"] = value
+
+
+class SharesThroughFunction(Local):
+    def write(self, value):
+        [remember(x) for x in [value]]
+
+
+class SharesCounter(Local):
+    def write(self, value):
+        self.value = next(IDS)
+
+
+class SharesDefault(Local):
+    def write(self, value, *, seen=[]):  # noqa: B006  # the bug
+        seen.append(value)
+
+
+@cache
+def squared(number):
+    return number**2
+
+
+class SharesNothing(Local):
+    def write(self, new, limits=LIMITS):
+        logging.getLogger("test").debug(re.sub(f"{new}", "", "text"))
+        self.value = min(squared(new), LIMITS["value"], limits["value"])
+
+
+def test_constants_caches_and_the_variables_of_a_property_are_not_shared():
+    def records(cluster):
+        value.append(cluster.now())
+        return True
+
+    assert Trial(SharesNothing, CALLS, [records]).play(0)
+
+
+def test_a_global_can_be_accepted():
+    assert Trial(SharesGlobal, CALLS, [], accept_shared=["STORE"]).play(1)
+
+
 @pytest.mark.parametrize(
     ("protocol", "name"),
     [
@@ -44,9 +103,13 @@ class Rebinds(Local):
         (SharesDict, ".data"),
         (Rebinds, ".value"),
         (SharesImported, "Log.entries"),
+        (SharesGlobal, "STORE"),
+        (SharesThroughFunction, "LAST"),
+        (SharesCounter, "IDS"),
+        (SharesDefault, "SharesDefault.write.seen"),
     ],
 )
-def test_state_in_a_class_attribute_is_inconclusive_also_in_a_replay(protocol, name):
+def test_shared_state_is_inconclusive_also_in_a_replay(protocol, name):
     for _ in range(2):
         [verdict] = Trial(protocol, CALLS, []).play(0).undecided
 
@@ -122,7 +185,7 @@ def test_an_attribute_can_be_accepted_as_the_message_says(install):
     assert "AlsoShares.written changed" in repr(trial.of(adapter.AlsoShares).play(2))
 
 
-@pytest.mark.parametrize("names", [True, ["_checked"], [Log]])
-def test_rejects_what_names_no_class_attribute(names):
+@pytest.mark.parametrize("names", [True, ["a b"], [Log]])
+def test_rejects_what_names_no_variable(names):
     with pytest.raises(LabError, match="accept_shared must list names"):
         Trial(Local, CALLS, [], accept_shared=names)

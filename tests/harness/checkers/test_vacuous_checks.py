@@ -64,16 +64,18 @@ def nobody_leads(run):
 @pytest.mark.parametrize(
     ("protocol", "claim", "is_named"),
     [
-        (Leader, lambda run: run[0].state == run[0].state == "alive", True),
+        (Leader, lambda run: run[0].state == run[0].state == "alive", False),
         (Leader, converges(lambda node: node.state), True),
         (Leader, lambda run: run.alive[0].inspect()["state"] == "leader", False),
         (Leader, last_write(Register(0)), False),
         (Local, nobody_leads, False),
     ],
 )
-def test_a_pass_names_a_state_that_the_handle_hides(protocol, claim, is_named):
-    found = Trial(protocol, CALLS, [claim], nodes=1).seeds(2, processes=1)
-    assert found.outcome == "holds"
+def test_reading_a_state_that_the_handle_hides_is_inconclusive(
+    protocol, claim, is_named
+):
+    found = Trial(protocol, CALLS, [claim], nodes=1 + is_named).seeds(2, processes=1)
+    assert found.outcome == ("inconclusive" if is_named else "holds")
     assert ("a property read node.state" in repr(found)) == is_named
 
 

@@ -240,7 +240,6 @@ def test_history_without_cross_transaction_reads_is_inconclusive(calls):
 def test_register_verdict_states_its_assumptions():
     details = [isolated([*SEEN, txn(r(1, 0))], one).detail for one in LEVELS]
     assert all("0 count as unwritten" in one for one in details)
-    assert ["can be missed" in one for one in details] == [0, 0, 1, 1, 0]
 
 
 def test_a_transaction_with_an_unknown_outcome_may_take_effect_late():

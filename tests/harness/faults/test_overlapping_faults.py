@@ -161,7 +161,8 @@ def test_a_step_after_the_end_is_not_counted_as_injected():
     found = surveyed(Trial(Local, CALLS, [], chaos=Nemesis(), plan=plan)).seeds(1, 1)
 
     assert "wipe" not in found.reached["faults"]
-    assert f"the run ended before '{plan[0]}'" in found.limits
+    assert f"the run ended before '{plan[0]}'" in found.reason
+    assert found.outcome == "inconclusive"
 
 
 @pytest.mark.parametrize(

@@ -169,11 +169,12 @@ def test_a_failure_is_reported_despite_a_huge_integer(tmp_path):
         (FileNotFoundError, OSError, "inconclusive"),
         (ConnectionRefusedError, OSError, "inconclusive"),
         (FileNotFoundError, FileNotFoundError, "holds"),
-        (TimeoutError, OSError, "holds"),
+        (TimeoutError, OSError, "inconclusive"),
     ],
 )
 @pytest.mark.parametrize("plan", [[], RESTART])
-def test_a_task_that_died_on_every_node_is_named(error, expected, outcome, plan):
+@pytest.mark.parametrize("dying", [1, 3])
+def test_a_task_that_died_is_inconclusive(error, expected, outcome, plan, dying):
     class Replica(AsyncioNode):
         expected_errors = (expected,)
 
@@ -181,15 +182,18 @@ def test_a_task_that_died_on_every_node_is_named(error, expected, outcome, plan)
             self.task = asyncio.create_task(self._replicate())
 
         async def _replicate(self):
-            raise error
+            hosts.setdefault(self.ctx.me.address, len(hosts))
+            if hosts[self.ctx.me.address] % 3 >= 3 - dying:
+                raise error
 
         async def read(self):
             return 0
 
+    hosts = {}
     found = Trial(Replica, {"read": None}, [], plan=plan).seeds(1, 1)
 
     assert found.outcome == outcome
-    assert error.__name__ in repr(found)
+    assert (error.__name__ in found.reason) == (outcome == "inconclusive")
 
 
 class Exits(Local):

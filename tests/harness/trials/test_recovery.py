@@ -114,7 +114,7 @@ def test_clients_that_end_are_restarted_to_check_recovery(calls):
 
 
 @pytest.mark.slow
-def test_a_pass_names_the_error_of_a_client_that_probes_recovery():
+def test_the_error_of_a_client_that_probes_recovery_is_no_pass():
     def fragile(rng):
         call = yield "write", 1
         if call.outcome != "ok":
@@ -122,18 +122,21 @@ def test_a_pass_names_the_error_of_a_client_that_probes_recovery():
 
     found = Trial(Locked, fragile, [], plan=RESTART, rate_hz=100).seeds(1, 1)
 
-    assert "a client raised KeyError(7)" in found.limits
-    assert "recovery was not checked for write, as clients stopped" in found.limits
+    assert found.outcome == "inconclusive"
+    assert "A client raised KeyError(7)" in found.reason
 
 
 @pytest.mark.slow
-def test_a_pass_names_an_invariant_that_the_recovery_check_violated():
+def test_an_invariant_that_the_recovery_check_violates_fails():
     def early(cluster):
         return cluster.now() < 30
 
-    found = Trial(Unlocks, CALLS, [], plan=RESTART, always=[early]).seeds(1, 1)
+    found = Trial(Unlocks, CALLS, [], plan=RESTART, always=[early]).play(0)
 
-    assert "the recovery check violated 'early'" in found.limits
+    [verdict] = found.wrong
+    assert not found
+    assert verdict.claim == "early"
+    assert "calls that check recovery" in verdict.detail
 
 
 class LeaksPermits(Local):

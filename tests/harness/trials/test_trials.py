@@ -239,7 +239,8 @@ def test_invariant_catches_a_transient_violation():
     assert re.match(
         r"FAILED: expected that one is first \(0 of 1\). At \d", repr(played)
     )
-    assert trial(Two, [one_is_first], always=[one_is_first], rate_hz=1).play(0).holds
+    slow = trial(Two, [], always=[one_is_first], rate_hz=1, recovers=False)
+    assert slow.play(0).holds
 
 
 def misspelled_client(rng):

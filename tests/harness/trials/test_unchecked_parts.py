@@ -111,9 +111,6 @@ def kill(at_s):
             {"protocol": CannotRejoin, "plan": kill(1)},
             "bootstrap failed after a restart",
         ),
-        ({"claims": converges(lambda x: x.read() or None), "nodes": 2}, "only None"),
-        ({"claims": converges(lambda x: x.read())}, "only one node"),
-        ({"claims": monotonic_reads(Register(0))}, "saw no write"),
         ({"patience_s": 5}, "patience_s had no effect"),
         ({"chaos": Chaos(cut=1, pause=1)}, "Enabled but never injected: cut."),
     ],
@@ -123,6 +120,30 @@ def test_a_pass_names_its_caveat(options, said):
     assert found.outcome == "holds"
     assert said in found.limits
     assert said not in trial(plan=kill(1)).seeds(2, 1).limits
+
+
+@pytest.mark.parametrize(
+    ("options", "said"),
+    [
+        ({"claims": converges(lambda x: x.read() or None), "nodes": 2}, "only None"),
+        ({"claims": converges(lambda x: x.read())}, "only one node"),
+        ({"claims": monotonic_reads(Register(0))}, "saw no write"),
+    ],
+)
+def test_a_property_that_compared_nothing_is_inconclusive(options, said):
+    blind = trial(calls={"read": None}, **options)
+
+    assert blind.seeds(2, 1).outcome == blind.play(0).outcome == "inconclusive"
+    assert said in blind.seeds(2, 1).reason
+    assert not blind.play(0)
+
+
+def test_other_seeds_make_up_for_one_that_compared_nothing():
+    values = iter([None, None, 1, 1])
+    found = trial(claims=converges(lambda _: next(values)), nodes=2).seeds(2, 1)
+
+    assert found.outcome == "holds"
+    assert "In 1 of 2 seeds, converges compared only None" in found.limits
 
 
 @pytest.mark.parametrize("at_s", [0.0, 1.0])
@@ -233,10 +254,9 @@ class CrashesWhenOld(Greeter):
 
 def test_restarts_do_not_hide_a_crash_in_the_run_without_faults():
     plan = [Step(0.5 + 0.2 * n, "kill", (n,), lasts_s=0.1) for n in range(3)]
-    found = Trial(CrashesWhenOld, {"greet": None}, [], plan=plan).seeds(2, 1)
-    assert found.outcome == "inconclusive"
-    assert "Seed 0 fails without faults" in found.reason
-    assert "ZeroDivisionError" in found.reason
+    [wrong] = Trial(CrashesWhenOld, {"greet": None}, [], plan=plan).play(1).wrong
+    assert "Seed 0 fails without faults" in wrong.detail
+    assert "ZeroDivisionError" in wrong.detail
 
 
 def test_of_says_where_faults_go():

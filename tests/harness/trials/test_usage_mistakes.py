@@ -83,16 +83,14 @@ def test_converges_compares_iterators_by_their_items(wrap):
     ],
     ids=str,
 )
-def test_a_pass_names_the_planned_fault_that_had_no_effect(idle):
+def test_a_planned_fault_without_effect_is_inconclusive(idle):
     plan = [Step(0.1, "call", (0, "write", 0)), Step(0.101, "delay", (0, 1, 0.1))]
     plan += [Step(0.5, "kill", (0,)), Step(0.8, "restart", (0,)), idle]
 
     found = store([], plan=plan).seeds(2, processes=1)
 
-    assert found
-    assert found.limits.splitlines()[:-1] == [
-        f"In 2 of 2 seeds, '{idle}' had no effect."
-    ]
+    assert found.outcome == "inconclusive"
+    assert found.reason.startswith(f"In every seed, '{idle}' had no effect.")
 
 
 @pytest.mark.parametrize(

@@ -433,10 +433,9 @@ def test_a_result_is_true_only_if_it_holds(holds):
     trial = Trial(Local, CALLS, [lambda _: holds])
     played = trial.play(0)
 
-    results = trial.seeds(1, 1), Both(played, played)
+    results = played, trial.seeds(1, 1), Both(played, played)
 
-    assert [*map(bool, results)] == [holds] * 2
-    assert played  # programs test a run that may be None with `if`
+    assert [*map(bool, results)] == [holds] * 3
 
 
 class Noisy(Local):
