@@ -69,7 +69,7 @@ class _WatchedState(str):
         is_possible = str(other) in ("alive", "paused", "dead", "None")
         self.reads.is_miscompared |= not is_possible
         self.reads.is_compared |= is_possible and not isinstance(other, _WatchedState)
-        return str(self) == other
+        return super().__eq__(other)
 
     def __ne__(self, other: object) -> bool:
         return not self == other
