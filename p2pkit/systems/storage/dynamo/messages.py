@@ -58,7 +58,7 @@ class Written(Reply, frozen=True):
 
 
 class Full(Reply, frozen=True):
-    """A rejection: the replica has reached its limit of keys or of siblings."""
+    """A rejection: the replica is at a limit, or does not know the asker yet."""
 
 
 class Compare(Request, frozen=True):

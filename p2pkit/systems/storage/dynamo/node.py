@@ -136,11 +136,11 @@ class Dynamo(members.Member):
                 return m.State(tid, replica.get(request.key))
             case m.Write(_, key, siblings, home) if replica.accept(key, siblings, home):
                 return m.Written(tid)
-            case m.Compare():
+            case m.Compare() if request.asker in replica.ring:
                 tree = replica.trees.get(request.asker) or MerkleTree()
                 agrees = tree.hash(request.path) == request.hash
                 return m.Branches(tid, {} if agrees else tree.branches(request.path))
-            case m.CountHints():
+            case m.CountHints() if request.asker in replica.ring:
                 return m.HintCount(tid, replica.count_hints(request.asker))
         return m.Full(tid)
 
