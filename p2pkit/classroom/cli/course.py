@@ -121,6 +121,15 @@ class Classroom:
         return Collection(self.slugs, register, unpack_into, settings.platform, course)
 
 
+def prepare_output(out: Path) -> None:
+    """Create the output folder, for the teacher's account alone."""
+    from p2pkit.classroom.grading.privacy import make_private
+    from p2pkit.cli.guard import warn
+
+    if make_private(out):
+        warn(f"{out} is now closed to other accounts; if you share it, it stays shared")
+
+
 def format_remark(remark: Remark) -> str:
     """Format a remark as a single line without control characters."""
     return printable(f"{os.fspath(remark.path)}: {remark.sentence}")

@@ -19,6 +19,7 @@ from p2pkit.classroom.cli.course import (
     SecretFile,
     SettingsFile,
     path_option,
+    prepare_output,
     printable,
     secret_of,
     settings_of,
@@ -106,6 +107,7 @@ def grade(
     from p2pkit.classroom.cli.grading_run import GradingRun, caveats_of
     from p2pkit.classroom.grading.folder import GradesFolder
     from p2pkit.classroom.grading.grader import Policy
+    from p2pkit.classroom.grading.privacy import new_secret, stored_secret
     from p2pkit.classroom.grading.settings import FILE
     from p2pkit.core.libraries import load
 
@@ -123,8 +125,9 @@ def grade(
     settings = settings.overridden(**options)
     paths = submissions or []
     only = lab or []
-    policy = Policy(secret_of(settings.secret_file), settings.personal, trust)
-    caveats = caveats_of(policy) if paths else []
+    secret = secret_of(settings.secret_file)
+    if paths:  # fail before anything is written
+        caveats_of(Policy(secret, settings.personal, trust))
     group = Classroom(settings)
     if visible:
         load("nbval", "student")  # or every notebook would seem to fail
@@ -144,6 +147,13 @@ def grade(
     _require_work(paths, attempts, collection, only)
     downloads = _downloads(collection, attempts, folder, assignment or [], downloaded)
     remember(options, settings.out)
+    if not (secret or settings.personal):
+        # Grades from before there was a stored secret keep their seeds.
+        secret = stored_secret(settings.out)
+        if not secret and not _has_grades(settings.out):
+            secret = new_secret(settings.out)
+    policy = Policy(secret, settings.personal, trust)
+    caveats = caveats_of(policy) if paths else []
     run = GradingRun(group, folder, policy, caveats, only)
     run.read(attempts, downloads, collection.remarks_of)
     settings_file = settings_file or (FILE if FILE.is_file() else None)
@@ -158,9 +168,12 @@ def _check_arguments(
         fail("--explain grades nothing: grade the submissions first")
     if fresh and not paths:
         warn("--fresh regrades only work in downloads: name them to regrade it")
-    known = (out / "ledger", out / "entries", out / "grades.json")
-    if not paths and not any(path.exists() for path in known):
+    if not paths and not _has_grades(out):
         fail(f"{out} holds no grades yet: name the submissions to grade")
+
+
+def _has_grades(out: Path) -> bool:
+    return any((out / name).exists() for name in ("ledger", "entries", "grades.json"))
 
 
 def _require_work(
@@ -214,7 +227,7 @@ def _lock(out: Path, context: typer.Context) -> None:
     from p2pkit.core import LabError
     from p2pkit.core._files import LOCK_SUFFIX, file_lock
 
-    out.mkdir(parents=True, exist_ok=True)
+    prepare_output(out)
     reason = f"another p2pkit grade is using {out}: wait for it, or stop it"
     context.with_resource(file_lock(out / LOCK_SUFFIX, LabError(reason)))
 

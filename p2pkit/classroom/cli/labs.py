@@ -18,6 +18,7 @@ from p2pkit.classroom.cli.course import (
     SettingsFile,
     format_remark,
     path_option,
+    prepare_output,
     progress,
     secret_of,
     settings_of,
@@ -202,6 +203,7 @@ def similar(
     )
     group = Classroom(settings)
     collection = group.collection()
+    prepare_output(settings.out)
     works = collection.latest(submissions, settings)
     for slug in group.slugs:
         if of_lab := [work for work in works if work.slug == slug]:

@@ -12,6 +12,7 @@ from p2pkit.classroom.cli.course import (
     RosterFile,
     SecretFile,
     SettingsFile,
+    prepare_output,
     progress,
     secret_of,
     settings_of,
@@ -105,6 +106,7 @@ def paper(
             f"another name, such as {test}-late, or delete that file if none of its "
             "sheets is printed"
         )
+    prepare_output(settings.out)
     replace_file(key_file, key)
     replace_file(sheets_file, sheets_html(test, sheets).encode())
     say(f"{pluralize(len(sheets), 'sheet')} on {', '.join(chosen)}: {sheets_file}")

@@ -165,6 +165,7 @@ def pending_answers(files: CourseFiles, slug: str) -> list[tuple[str, str]]:
         ]
         if work.is_graded and not any(row.is_final for row in rows):
             scored[student] = {row.check for row in rows if row.points is not None}
+            scored[student].update(work.blank)
     return [
         (check, student)
         for check in files.course.written(slug)

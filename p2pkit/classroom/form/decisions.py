@@ -26,6 +26,8 @@ NEW_NAMES = "names.csv"
 
 UNASSIGNED = re.compile(r"; add to --names: (.*,ID)$")
 
+ACCEPTABLE = re.compile(r'; or, to (.+?), set accept = \[.*?"([a-z-]+)"\] under ')
+
 NO_PAIRS = "none"
 
 
@@ -117,6 +119,15 @@ class LabDecisions:
         return tuple(known[id_.casefold()] for id_ in typed)
 
     # The lab's settings
+
+    def acceptable(self) -> dict[str, str]:
+        """Return the reasons that withhold grades, and what accepting each does."""
+        matches = filter(None, map(ACCEPTABLE.search, self.lines))
+        return {match[2]: match[1] for match in matches}
+
+    def accept(self, reason: str) -> list[str]:
+        """Settle all grades of the lab that are withheld for a reason."""
+        return self._set("accept", [*dict.fromkeys([*self._lab.accept, reason])])
 
     def due(self) -> str:
         """Return the lab's due date; empty without one."""

@@ -199,9 +199,23 @@ class LabPage:
         widgets = load("ipywidgets", "notebook")
         asked = self._shown.lines
         parts = [fields.bullets(asked), *fields.or_error(self._unassigned)]
+        for reason, effect in self._shown.acceptable().items():
+            parts += self._accept_button(reason, effect)
         parts += self._settings()
         title = f"The whole lab (decisions in the report: {len(asked)})"
         return [widgets.Accordion([widgets.VBox(parts)], titles=[title])]
+
+    def _accept_button(self, reason: str, effect: str) -> list[Any]:
+        widgets = load("ipywidgets", "notebook")
+        label = f'Accept "{reason}": {effect}'
+        button = widgets.Button(description=label, layout={"width": "28em"})
+        outcome = widgets.VBox()
+
+        def save() -> list[Any]:
+            return [fields.text([*self._read().accept(reason), self._effect])]
+
+        button.on_click(lambda _: setattr(outcome, "children", fields.or_error(save)))
+        return [button, outcome]
 
     def _unassigned(self) -> list[Any]:
         parts = []

@@ -16,7 +16,7 @@ from p2pkit.core.libraries import load
 Key = tuple[str, ...]
 """The parts of a dotted key."""
 
-Value = str | date | list[list[str]] | None
+Value = str | date | list[str] | list[list[str]] | None
 """A new value; None removes the key."""
 
 

@@ -75,14 +75,9 @@ class Bindings:
         history = self.chooser.histories.get(key)
         if history is None:
             return
-        lapsed = [lapse.row for lapse in grade.lapsed]
-        rows = [row for row in self.rows.get(key, ()) if row not in lapsed]
+        yield from self.on_resubmission(grade, is_certain=False)
+        rows = self._applied(grade)
         for row in rows:
-            if self._passed_to_resubmission(row, key):
-                yield (
-                    f"the override ({row}) applies to a resubmission; confirm it with "
-                    f"the attempt {attempt}, or remove it"
-                )
             is_waiver = row.late_days is not None and row.attempt != EVERY_ATTEMPT
             if is_waiver and self._was_submitted_again(key):
                 yield (
@@ -98,6 +93,24 @@ class Bindings:
                     "and now there is one; remove it, or set its attempt to "
                     f"{attempt or EVERY_ATTEMPT}"
                 )
+
+    def on_resubmission(self, grade: Grade, *, is_certain: bool) -> Iterator[str]:
+        """Yield the rows that apply to a resubmission without naming it.
+
+        That is certain for those that were added while the resubmission counted.
+        """
+        key = grade.entry.key
+        for row in self._applied(grade):
+            was_bound = bool(self.made_for[row.key(*key)])
+            if was_bound == is_certain and self._passed_to_resubmission(row, key):
+                yield (
+                    f"the override ({row}) applies to a resubmission; confirm it with "
+                    f"the attempt {grade.entry.attempt}, or remove it"
+                )
+
+    def _applied(self, grade: Grade) -> list[Override]:
+        lapsed = [lapse.row for lapse in grade.lapsed]
+        return [row for row in self.rows.get(grade.entry.key, ()) if row not in lapsed]
 
     def _passed_to_resubmission(self, row: Override, key: Key) -> bool:
         history = self._history(key)

@@ -48,6 +48,11 @@ SEVERAL_MARKED = 'several attempts are marked "counts" under [attempts]; keep on
 
 SETTLE = 'to confirm or change this, mark an attempt "counts" under [attempts]'
 
+# Guesses against which there is no evidence
+BY_NAME = "was chosen by its name over"
+NEWEST_FILE = "submission times are missing or equal, so the newest file counts"
+NEWEST_DOWNLOAD = "no worksheet has its time, so the file in the newest download counts"
+
 DISPUTED = (
     "exports of the same date disagree on the members of the submission; grade a new "
     "export, or list the members in --names"
@@ -124,7 +129,7 @@ class Chooser:
         self.register = register
         self.settings = settings
         self.assignments = Assignments(attempts, downloads, register, settings)
-        self.worksheets = Worksheets(downloads, register, settings)
+        self.worksheets = Worksheets(attempts, downloads, register, settings)
         owners = Owners(attempts, self.assignments, register, settings)
         self.attempts = [*map(owners.assigned, attempts)]
         self.ignored_ids = ignored_ids(self.attempts, settings)
@@ -157,6 +162,10 @@ class Chooser:
     def spelling(self, student: str) -> str:
         """Return an id as the attempts have it, whatever its case."""
         return self._spellings.setdefault(student.casefold(), student)
+
+    def spelled(self, pairs: Pairs) -> set[frozenset[str]]:
+        """Return pairs with their ids as the attempts have them, whatever the case."""
+        return {frozenset(map(self.spelling, pair)) for pair in pairs}
 
     def last_date(self) -> float:
         """Return the latest date in any download, as a Unix time known to be past.
@@ -384,12 +393,12 @@ class Chooser:
         if _have_different_files(
             upload.attempt for upload in self._unsurpassed(compared)
         ):
-            yield "submission times are missing or equal, so the newest file counts"
+            yield NEWEST_FILE
             for rival in rivals:
                 if not self._last(rival).time and self._last_seen(rival) > last.date:
                     yield f"{rival.id} was seen again later, and may be a resubmission"
         elif rivals and last.time and last.time.earliest == -inf:
-            yield "no worksheet has its time, so the file in the newest download counts"
+            yield NEWEST_DOWNLOAD
         for rival in rivals:
             is_seen_later = self._last_seen(rival) > self._last_seen(counts)
             if is_seen_later and 0 < _number(rival) < _number(counts):
@@ -470,6 +479,12 @@ class Chooser:
         return max((unix_time(date, self.settings) for date in dates), default=0.0)
 
 
+def is_uncontested(doubt: str) -> bool:
+    """Return whether a doubt is a guess, without any sign of a later attempt."""
+    guesses = NEWEST_FILE, NEWEST_DOWNLOAD, SETTLE
+    return all(part in guesses or BY_NAME in part for part in doubt.split("; "))
+
+
 def _undecided(pool: _Pool, candidates: list[Attempt], *doubts: str) -> History:
     attempts = tuple(pool.attempts)
     return History(attempts, None, doubts=doubts, candidates=tuple(candidates))
@@ -519,7 +534,7 @@ def _assumed_file(counts: Attempt) -> Iterator[str]:
     if names := ", ".join(
         sorted({name for sighting in sightings for name in sighting.rivals})
     ):
-        yield f"{counts.path.name} was chosen by its name over {names}"
+        yield f"{counts.path.name} {BY_NAME} {names}"
     late = [upload_number(sighting) for sighting in sightings if sighting.label.is_late]
     unmarked = [
         upload_number(sighting) for sighting in sightings if not sighting.label.is_late

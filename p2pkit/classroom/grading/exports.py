@@ -8,7 +8,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 
 from p2pkit.classroom.grading.downloads import OUTGOING
-from p2pkit.classroom.grading.feedback import summary
+from p2pkit.classroom.grading.feedback import UNDER_REVIEW, summary
 from p2pkit.classroom.grading.gradebook import Grade
 from p2pkit.classroom.grading.platforms import COLUMNS
 from p2pkit.classroom.grading.register import full_name
@@ -77,6 +77,7 @@ def import_table(
     `sheet` is that table and `wanted` the name of the lab's column in it, if the
     teacher gave one. What the teacher must know before importing is added to `notes`.
     `taken` has the lab of each column that is filled so far, and gains this one.
+    Raises `LabError` if the platform would misread the points.
     """
     slug = grades[0].result.lab
     rows = _graded_rows(grades, sheet, notes)
@@ -87,21 +88,35 @@ def import_table(
         return _points_table(rows, sheet, wanted or slug, maximum=None)
     heading, maximum = _column(grades, sheet, platform, wanted, notes)
     if taken.setdefault(heading, slug) != slug:
-        notes.append(
-            f"import/{slug}.csv would overwrite the grades of {taken[heading]} in "
-            f"{heading!r}; give each lab its own grade_column"
+        reason = (
+            f"it would overwrite the grades of {taken[heading]} in {heading!r}; give "
+            "each lab its own grade_column"
         )
+        raise LabError(reason)
     if heading in sheet.headings and not maximum:
-        notes.append(
-            f"import/{slug}.csv: {heading!r} has no maximum, so points are not scaled; "
-            f"set one in {platform}, and use the gradebook as it is exported"
+        reason = (
+            f"{heading!r} has no maximum, so points cannot be scaled; set one in "
+            f"{platform}, and use the gradebook as it is exported"
         )
+        raise LabError(reason)
+    left_out = excused(grades, sheet, wanted)
+    rows = [(student, grade) for student, grade in rows if student.id not in left_out]
     table = _points_table(rows, sheet, heading, maximum)
     if platform == "Canvas":
         return _for_canvas(table, maximum or grades[0].result.points, slug, notes)
     if platform == "Brightspace":
         return _for_brightspace(table)
     return _for_blackboard(table, rows)
+
+
+def excused(grades: Sequence[Grade], sheet: Roster, wanted: str) -> list[str]:
+    """Return the students who have ``EX`` in a lab's column of Canvas's gradebook."""
+    columns = _matching(grades, sheet, "Canvas", wanted) if sheet.is_canvas else []
+    if len(columns) != 1:
+        return []
+    index = sheet.headings.index(columns[0][0])
+    cells = {student.id: student.row[index : index + 1] for student in sheet.students}
+    return [id_ for id_, cell in cells.items() if "".join(cell).upper() == "EX"]
 
 
 def _graded_rows(grades: Sequence[Grade], sheet: Roster, notes: list[str]) -> _Rows:
@@ -195,11 +210,6 @@ def _worksheet(rows: _Rows, sheet: Roster, slug: str, notes: list[str]) -> Table
             f"import/{slug}.csv: Moodle skips rows with a date such as {date!r}; "
             'tick "Allow updating records that have been modified more recently"'
         )
-    if MOODLE_MAXIMUM.isdisjoint(words):
-        notes.append(
-            f"import/{slug}.csv: the worksheet has no maximum grade, so points are not "
-            "scaled; Moodle skips them if the assignment has a scale or a lower maximum"
-        )
     return table
 
 
@@ -236,8 +246,14 @@ def _worksheet_row(
     for column, word in enumerate(words):
         if word in MOODLE_GRADE:
             maximum = _number(sheet.cell(student, MOODLE_MAXIMUM))
+            if not maximum:
+                reason = (
+                    "the worksheet has no maximum grade, so points cannot be scaled; "
+                    "set the assignment to points, and download the worksheet again"
+                )
+                raise LabError(reason)
             cells[column] = _scaled(grade, maximum)
-            if maximum and float(cells[column]) > maximum:
+            if float(cells[column]) > maximum:
                 cells[column] = f"{maximum:g}"
                 capped.append(student.id)
         elif word in MOODLE_MODIFIED:
@@ -274,20 +290,27 @@ def _column(
 ) -> tuple[str, float | None]:
     """Return the heading that takes a lab's points, and that column's maximum."""
     slug = grades[0].result.lab
-    columns = list(filter(None, map(COLUMNS[platform].fullmatch, sheet.headings)))
-    chosen = [column for column in columns if column[0] == wanted]
-    if not chosen:
-        names = {plain_word(wanted)} if wanted else _assignment_names(grades)
-        chosen = [column for column in columns if plain_word(column["name"]) in names]
+    chosen = _matching(grades, sheet, platform, wanted)
     if len(chosen) == 1:
         return chosen[0][0], _maximum(chosen[0], sheet, platform)
-    choices = ", ".join(repr(column[0]) for column in columns) or "none"
+    headings = filter(COLUMNS[platform].fullmatch, sheet.headings)
+    choices = ", ".join(map(repr, headings)) or "none"
     notes.append(
         f"import/{slug}.csv matches no single column, so {platform} would create a new "
         f"one; set grade_column under [labs.{slug}] (the table has {choices})"
     )
     suffix = " Points Grade" if platform == "Brightspace" else ""
     return (wanted or slug) + suffix, None
+
+
+def _matching(
+    grades: Sequence[Grade], sheet: Roster, platform: str, wanted: str
+) -> list[re.Match[str]]:
+    """Return the columns of a platform's table that have a lab's name."""
+    columns = list(filter(None, map(COLUMNS[platform].fullmatch, sheet.headings)))
+    names = {plain_word(wanted)} if wanted else _assignment_names(grades)
+    named = [column for column in columns if plain_word(column["name"]) in names]
+    return [column for column in columns if column[0] == wanted] or named
 
 
 def _assignment_names(grades: Sequence[Grade]) -> set[str]:
@@ -302,6 +325,8 @@ def _assignment_names(grades: Sequence[Grade]) -> set[str]:
 
 def _maximum(column: re.Match[str], sheet: Roster, platform: str) -> float | None:
     """Return a column's maximum: Canvas has it in a row, the others in the heading."""
+    if platform == "Blackboard":
+        return _blackboard_maximum(column)
     if platform != "Canvas":
         return _number(column["most"] or "")
     index = sheet.headings.index(column[0])
@@ -309,6 +334,21 @@ def _maximum(column: re.Match[str], sheet: Roster, platform: str) -> float | Non
         if plain_word(row[0]) == "pointspossible":
             return _number(row[index]) if index < len(row) else None
     return None
+
+
+def _blackboard_maximum(column: re.Match[str]) -> float | None:
+    """Return what full points are in a column's display, which follows its maximum."""
+    maximum = _number(column["most"] or "")
+    display = re.split(r"\d", column["most"] or "")[-1].strip()
+    if not maximum or display.casefold() in ("", "score"):
+        return maximum
+    if display.casefold() == "percentage":
+        return 100
+    reason = (
+        f"{column[0]!r} is displayed as {display!r}; set its primary display to Score "
+        "and download it again, or if that word means points, replace it with Score"
+    )
+    raise LabError(reason)
 
 
 def _number(text: str) -> float | None:
@@ -517,7 +557,7 @@ def _in_same_format(page: str, name: str, submitted: str) -> str | bytes:
 
 def _results(grade: Grade) -> str:
     """Return a grade as Gradescope's ``results.json``."""
-    result = grade.result
+    result = grade.published
     tests = [
         {
             "name": f"{check.id} {check.sentence}",
@@ -528,5 +568,5 @@ def _results(grade: Grade) -> str:
         for check in result.checks
     ]
     score = 0 if result.refused else result.earned
-    text = "\n".join(summary(grade, checks=False))
+    text = UNDER_REVIEW if grade.doubts else "\n".join(summary(grade, checks=False))
     return json.dumps({"score": score, "output": text, "tests": tests}, indent=1)

@@ -13,15 +13,18 @@ from p2pkit.classroom.grading.attempts import Attempt, Download
 from p2pkit.classroom.grading.batch import Outcome
 from p2pkit.classroom.grading.bindings import NO_HISTORY, Bindings
 from p2pkit.classroom.grading.choosing import Chooser, History
+from p2pkit.classroom.grading.doubts import withheld
 from p2pkit.classroom.grading.gradebook import Entry, Grade, grade_of
 from p2pkit.classroom.grading.grader import needs_personal
 from p2pkit.classroom.grading.ledger import Ledger
 from p2pkit.classroom.grading.notebooks import Submission
 from p2pkit.classroom.grading.overrides import Override, Overrides
+from p2pkit.classroom.grading.platforms import parse_time
+from p2pkit.classroom.grading.questions import INTERRUPTED, Questions
 from p2pkit.classroom.grading.register import Register
 from p2pkit.classroom.grading.results import Record, Result
-from p2pkit.classroom.grading.settings import Pairs, Settings
-from p2pkit.classroom.grading.times import UNKNOWN
+from p2pkit.classroom.grading.settings import Pairs, Reason, Settings
+from p2pkit.classroom.grading.times import UNKNOWN, Upload
 from p2pkit.classroom.lab_files.release import Course
 from p2pkit.core import LabError
 
@@ -31,7 +34,8 @@ NO_FILE = "not graded yet: run p2pkit grade with its download"
 
 UNGRADED = NOT_RUN, NO_FILE
 
-INTERRUPTED = "reading it was interrupted, so attempts may be missing; grade it again"
+STAND_UNTIL_REGRADED: tuple[Reason, ...] = ("attempt", "teams", "no-time")
+"""The choices with which releases before 2.0 gave a grade, which their ledgers keep."""
 
 
 class GradesFolder:
@@ -134,7 +138,12 @@ class GradesFolder:
         work = outcome.submission
         counts = self.histories[work.student, work.slug].counts
         assert counts is not None
-        record = structs.replace(outcome.record, rules=rules, caveats=tuple(caveats))
+        record = structs.replace(
+            outcome.record,
+            rules=rules,
+            caveats=tuple(caveats),
+            checks=self.questions.checks_of(work.slug),
+        )
         if record != outcome.record:
             self.ledger.results(counts, work.team).put(work, record)
         return self.grade(work.student, work.slug)
@@ -162,12 +171,32 @@ class GradesFolder:
         attempts = (*history.attempts, *self.chooser.ignored.get((student, slug), ()))
         descriptions = [self._describe(attempt, history) for attempt in attempts]
         descriptions += map(self._describe_spare, history.spares)
-        return structs.replace(
+        grade = structs.replace(
             grade,
             attempts=tuple(descriptions),
             lapsed=tuple(lapsed),
             is_joint=is_groups_file
             or len({attempt.content for attempt in team if attempt}) <= 1,
+        )
+        return self._unless_doubted(grade, applied)
+
+    def _unless_doubted(self, grade: Grade, rows: Sequence[Override]) -> Grade:
+        """Withhold a grade if there is a doubt that the teacher has not settled."""
+        is_final = any(row.is_final for row in rows)
+        if grade.entry.record.result.refused and not is_final:
+            return structs.replace(grade, doubts=())
+        doubts = [*self.questions.on_overrides(grade)]
+        if not is_final:
+            doubts += [*grade.doubts, *self.questions.on_work(grade, rows)]
+        accept = self.settings.lab(grade.result.lab).accept
+        if grade.entry.record.result.checks and not grade.entry.record.checks:
+            accept += STAND_UNTIL_REGRADED
+        unsettled = tuple(doubt for doubt in doubts if doubt.reason not in accept)
+        return structs.replace(
+            grade,
+            result=withheld(grade.result, unsettled),
+            doubts=unsettled,
+            accepted=tuple(doubt for doubt in doubts if doubt.reason in accept),
         )
 
     def _entry(self, student: str, slug: str, history: History) -> Entry:
@@ -195,8 +224,23 @@ class GradesFolder:
         if not (counts and upload):
             return entry
         label = counts.label._replace(is_late=upload.is_late)
+        is_exact = upload.time and not upload.doubt
+        unreadable = "" if is_exact else self.chooser.worksheets.unreadable_time(counts)
+        entry = structs.replace(
+            entry, label=label, time=upload.time, time_doubt=unreadable or upload.doubt
+        )
+        return entry if self.settings.timezone else self._without_zone(entry, upload)
+
+    def _without_zone(self, entry: Entry, upload: Upload) -> Entry:
+        """Return an entry that says how its time compares, in a course without zone."""
+        student, slug = entry.key
+        dates = self.settings.due_dates(slug, entry.team or [student])
+        dates += [parse_time(sighting.when) for sighting in upload.attempt.sightings]
+        has_zone = {date.tzinfo is not None for date in dates if date}
+        if upload.doubt and upload.time and upload.time.latest == upload.date:
+            has_zone.add(True)  # the date of a download
         return structs.replace(
-            entry, label=label, time=upload.time, time_doubt=upload.doubt
+            entry, needs_zone=len(has_zone) > 1, is_wall_time=has_zone == {False}
         )
 
     def _due_doubt(self, team: Sequence[str], slug: str) -> str:
@@ -208,8 +252,9 @@ class GradesFolder:
 
     def aliases(self) -> list[str]:
         """Return the ids from labels whose submitter may also have another id."""
+        twins = self.questions.twins
         if self.register.roster:
-            return []
+            return sorted({*twins, *twins.values()})
         same: dict[tuple[str, ...], list[Attempt]] = {}
         for attempt in (
             attempt
@@ -227,7 +272,8 @@ class GradesFolder:
                 for key in keys:
                     same.setdefault((platform, *key), []).append(attempt)
         return sorted(
-            {
+            {*twins, *twins.values()}
+            | {
                 self.chooser.spelling(attempt.students[0])
                 for group in same.values()
                 for attempt in group
@@ -251,13 +297,9 @@ class GradesFolder:
         }
         return new | self.ledger.index.pairs | own
 
-    def spelled(self, pairs: Pairs) -> set[frozenset[str]]:
-        """Return pairs with their ids as the attempts have them, whatever the case."""
-        return {frozenset(map(self.chooser.spelling, pair)) for pair in pairs}
-
     def team(self, student: str, slug: str) -> set[str]:
         """Return a student and the partners who would share their submission."""
-        pairs = self.spelled(self._pairs().get(slug, ()))
+        pairs = self.chooser.spelled(self._pairs().get(slug, ()))
         teams = [{*pair} for pair in pairs if student in pair]
         attempts = (
             attempt for attempt in self.ledger.attempts.values() if attempt.lab == slug
@@ -290,6 +332,7 @@ class GradesFolder:
         self.bindings = Bindings(self._rows, self.chooser, made_for)
         self.extensions = self._extensions()
         self.settings = extensions.with_extensions(self._given, self.extensions)
+        self.questions = Questions(self.bindings, self.ledger, self.course)
 
     def _extensions(self) -> dict[str, dict[str, str]]:
         """Return the stored extensions, updated from the current worksheets."""

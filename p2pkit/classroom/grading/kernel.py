@@ -4,7 +4,12 @@ from collections.abc import Iterator
 from typing import Any
 
 from p2pkit.classroom._compiling import future_imports
-from p2pkit.classroom.grading.loading import CellChooser, Code, code_of_history
+from p2pkit.classroom.grading.loading import (
+    CellChooser,
+    Code,
+    code_of_history,
+    skipped_note,
+)
 from p2pkit.classroom.grading.slicing import imported
 from p2pkit.classroom.lab_files.release import names_in
 from p2pkit.classroom.labs.check import Case, Check
@@ -43,7 +48,9 @@ class KernelLoader:
         notes = [*_outdated_notes(check, code)]
         if errors and reply.verdict.share < 1 and not first:
             notes.append(f"when the check loaded your cells, {errors}")
-        self.note = "; ".join(notes)
+        if reply.verdict.share < 1 and not first:
+            notes.append(skipped_note(code, check))
+        self.note = "; ".join(filter(None, notes))
         return reply.verdict
 
     def _unmet_prerequisite(

@@ -5,6 +5,7 @@ that an exercise depends on are kept, and future imports. A process then runs th
 that it needs.
 """
 
+import ast
 import re
 from collections.abc import Collection, Mapping, Sequence
 from functools import cache
@@ -23,6 +24,8 @@ from p2pkit.classroom.sandbox.child import Cell
 Within = frozenset[int] | None
 """The numbers of the cells that have run; None for all."""
 
+MAX_NAMED_STATEMENTS = 5
+
 DEFINITION = re.compile(
     r"^(?:async +def|def|class) +(\w+)|^(\w+) *=(?!=)", re.MULTILINE
 )
@@ -37,6 +40,7 @@ class Code(msgspec.Struct, frozen=True):
     added: frozenset[int] = frozenset()  # the cells that the student added
     unwritten: frozenset[str] = frozenset()  # names left as stubs in exercise cells
     outdated: Mapping[str, str] = {}  # in a kernel: see `Program.outdated_classes`
+    skipped: Mapping[str, Sequence[str]] = {}  # by name, what may have changed it
 
 
 def without_experiments(code: Code, lab: Lab) -> Code:
@@ -58,7 +62,32 @@ def without_experiments(code: Code, lab: Lab) -> Code:
         else cell
         for cell in code.cells
     ]
-    return msgspec.structs.replace(code, cells=[x for x in cells if x.source.strip()])
+    titles = {cell.number: cell.title for cell in code.cells}
+    skipped = {
+        name: [
+            f"`{_first_line(statement)}` ({titles[statement.cell]})"
+            for statement in program.skipped_uses(set(program.slice([name])), kept)
+        ]
+        for name in examined
+    }
+    cells = [cell for cell in cells if cell.source.strip()]
+    return msgspec.structs.replace(code, cells=cells, skipped=skipped)
+
+
+def skipped_note(code: Code, check: Check) -> str:
+    """Return a note on the statements that a check left out, and may have needed."""
+    texts = [text for name in check.names for text in code.skipped.get(name, ())]
+    if not texts:
+        return ""
+    latest = ", ".join(list(dict.fromkeys(texts))[-MAX_NAMED_STATEMENTS:])
+    return (
+        f"check {check.id} did not run {latest}: if your solution needs that, move it "
+        "into the exercise's cell"
+    )
+
+
+def _first_line(statement: Statement) -> str:
+    return ast.unparse(statement.node).partition("\n")[0][:80]
 
 
 def code_of_history(history: Sequence[str], lab: Lab) -> tuple[Code, list[str]]:

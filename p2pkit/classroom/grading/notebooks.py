@@ -52,6 +52,11 @@ TOO_MANY_PARTS = "it has too many JSON elements: clear its outputs and submit it
 JSON_STRINGS = re.compile(rb'"(?:[^"\\]++|\\.)*+(?:"|\\?\Z)', re.DOTALL)
 """Matches JSON strings; an unterminated one matches to the end, so it is read once."""
 
+SHOWN_POINTS = re.compile(
+    r'"(\w[\w.-]{0,40}) (?:[^"\\]|\\[^n]){0,300}?: (\d+(?:\.\d+)?) of [\d.]+ points'
+)
+"""The first line of a `CheckReport`, at the start of a JSON string."""
+
 NEW_LINE = re.compile(r"\r\n?")
 
 
@@ -141,6 +146,12 @@ def notebook(data: bytes) -> Any:
         cell["source"] = NEW_LINE.sub("\n", cell.source)
     _require_size(read)
     return read
+
+
+def shown_points(data: bytes) -> dict[str, float]:
+    """Return the points that a file's saved outputs show, by check; anyone's claim."""
+    verdicts = SHOWN_POINTS.findall(_text(data))
+    return {check_id: float(points) for check_id, points in verdicts}
 
 
 def file_type_error(path: Path) -> str:

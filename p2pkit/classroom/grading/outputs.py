@@ -6,12 +6,12 @@ they are rewritten repeatedly, but for no more than a small share of the time.
 
 import csv
 import time
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from p2pkit.classroom.grading import exports, spreadsheets
 from p2pkit.classroom.grading.batch import Outcome
-from p2pkit.classroom.grading.feedback import feedback_html
+from p2pkit.classroom.grading.feedback import feedback_html, withheld_html
 from p2pkit.classroom.grading.folder import UNGRADED, GradesFolder
 from p2pkit.classroom.grading.gradebook import Grade
 from p2pkit.classroom.grading.report import Report
@@ -93,14 +93,28 @@ class Outputs:
             team_of=folder.team,
             unread=chooser.unread(),
             aliases=folder.aliases(),
+            excused={*self._excused(grades)},
         )
         self._write("term.csv", spreadsheets.csv_of(term).encode())
         self._write("term.xlsx", spreadsheets.workbook_of(term))
+
+    def _excused(self, grades: Sequence[Grade]) -> Iterator[tuple[str, str]]:
+        for slug in {grade.result.lab for grade in grades}:
+            if sheet := self.folder.register.sheets.get(slug, self.roster):
+                of_lab = [grade for grade in grades if grade.result.lab == slug]
+                column = self.folder.settings.lab(slug).grade_column
+                for student in exports.excused(of_lab, sheet, column):
+                    yield student, slug
 
     def _write_imports(
         self, slug: str, grades: Sequence[Grade], pages: dict[str, str]
     ) -> None:
         sheet = self.folder.register.sheets.get(slug, self.roster)
+        pages = pages | {
+            grade.result.student: withheld_html(grade.result)
+            for grade in grades
+            if grade.doubts
+        }
         data = exports.feedback_zip(grades, pages, sheet, self.report.information)
         self._write(f"import/{slug}-feedback.zip", data)
         if not (self.roster and sheet and sheet.headings):
@@ -110,6 +124,11 @@ class Outputs:
         if not rows:
             return
         column = self.folder.settings.lab(slug).grade_column
+        if excused := exports.excused(rows, sheet, column):
+            self.report.information.append(
+                f"{slug}: excused in Canvas, so left out of the import file and the "
+                f"term's total: {', '.join(excused)}"
+            )
         decisions = self.report.decisions
         try:
             table = exports.import_table(rows, sheet, column, decisions, self._columns)
@@ -155,7 +174,7 @@ class Outputs:
     def _tables(self) -> list[Grade]:
         began_s = time.monotonic()
         grades = self.folder.grades()
-        results = [grade.without_pending for grade in _listed(grades)]
+        results = [grade.published for grade in _listed(grades)]
         table = spreadsheets.grades_table(_listed(grades), self.roster)
         self._write("grades.csv", spreadsheets.csv_of(table).encode())
         self._write("grades.json", spreadsheets.grades_json(results))

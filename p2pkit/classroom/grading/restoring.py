@@ -35,6 +35,8 @@ MIN_SHARE = 0.5
 LAB_NAME = re.compile(r"\blab\d+_[a-z_]+\b")
 SUSPICIOUS = ("NBVAL_SKIP", "NBVAL_IGNORE_OUTPUT", "NBVAL_RAISES_EXCEPTION")
 
+NBVAL_COMMENT = re.compile(rf"#[# \t]*({'|'.join(SUSPICIOUS)})[ \t]*$", re.MULTILINE)
+
 FORBIDDEN_NAMES = re.compile(
     r"\b(__globals__|__subclasses__|_getframe|f_back|get_objects|_lab|judge|ctypes"
     r"|p2pkit\.classroom\.(?:grading|sandbox|lab_files)|sys\.modules"
@@ -241,6 +243,7 @@ def _note_suspicious(places: list[_Cell], notes: list[str]) -> None:
             text = ", ".join(sorted(suspicious))
             notes.append(f"{place.title} is marked {text}, which the grader ignores")
             place.cell.metadata.pop("tags", None)
+            place.cell.source = NBVAL_COMMENT.sub("#", place.cell.source)
         if place.mark is None or not place.mark.is_fixed:
             forbidden = sorted(set(FORBIDDEN_NAMES.findall(place.cell.source)))
             if forbidden and place.cell.cell_type == "code":

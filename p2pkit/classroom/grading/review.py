@@ -19,6 +19,7 @@ from p2pkit.classroom.lab_files.release import (
     Mark,
     mark_of,
     marked,
+    released,
     split_scheme,
 )
 from p2pkit.classroom.lectures.hidden_cells import hide_answer
@@ -39,6 +40,7 @@ class Work(msgspec.Struct, frozen=True):
     summary: tuple[str, ...]
     attempts: tuple[str, ...]  # a sentence on each, which names its id first
     lapsed: tuple[str, ...]  # the keys of the overrides that are not applied
+    blank: tuple[str, ...] = ()  # the written answers that earn 0 by themselves
 
 
 def review_json(grades: Sequence[Grade]) -> bytes:
@@ -52,6 +54,7 @@ def review_json(grades: Sequence[Grade]) -> bytes:
             summary=tuple(summary(grade, checks=False)),
             attempts=grade.attempts,
             lapsed=tuple(lapse.row.key(*grade.entry.key) for lapse in grade.lapsed),
+            blank=grade.result.blank,
         )
         for grade in grades
     ]
@@ -138,6 +141,24 @@ def written_answer(cells: Sequence[Any], name: str, source: Any) -> str:
         f"(in a new cell below)\n{text}" for text in added(cells[places[-1] + 1 :])
     ]
     return "\n\n".join(filter(str.strip, texts)).strip() or "(empty)"
+
+
+def blank_answers(cells: Sequence[Any], source: Any) -> tuple[str, ...]:
+    """Return the written answers that are untouched or empty, and not elsewhere."""
+    names = {mark.grade_id for mark in _written_marks(source)}
+    if not names:
+        return ()
+    handout = released(source).cells
+    known = {cell.source for cell in handout}
+    prose = [cell for cell in cells if cell.cell_type != "code"]
+    if {*other_texts(prose, source)} - known:
+        return ()
+    return tuple(
+        name
+        for name in sorted(names)
+        if written_answer(cells, name, source)
+        in ("(empty)", written_answer(handout, name, source))
+    )
 
 
 def other_texts(cells: Sequence[Any], source: Any) -> list[str]:

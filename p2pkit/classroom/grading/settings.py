@@ -23,6 +23,12 @@ FILE = Path("course.toml")
 
 Pairs = tuple[Annotated[tuple[str, ...], Meta(min_length=2)], ...]
 
+Reason = Literal[
+    "python", "secret", "edited-lab", "changed-checks", "check-error", "attempt",
+    "teams", "ids", "overrides", "no-time", "late-mark", "time", "extension",
+]  # fmt: skip
+"""The reasons to withhold a grade that a teacher can accept; see `doubts`."""
+
 
 class Late(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """The late policy; by default lateness is reported and costs nothing."""
@@ -43,6 +49,7 @@ class LabSettings(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     grade_column: str = ""  # the column of that table that takes the points
     late: Late | None = None  # the course's policy, with this lab's changes
     weight: Annotated[float, Meta(ge=0, le=1e6)] = 1  # in the term's total
+    accept: tuple[Reason, ...] = ()  # the doubts that withhold no grade of this lab
 
 
 class Settings(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -57,7 +64,7 @@ class Settings(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     secret_file: Path | None = None
     personal: bool = False
     platform: Platform = ""
-    timezone: str = ""  # of due dates and platforms' times; else the computer's
+    timezone: str = ""  # of due dates and platforms' times
     pairs: Pairs = ()
     late: Late = Late()
     labs: dict[str, LabSettings] = {}
@@ -74,13 +81,17 @@ class Settings(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     def due(self, slug: str, students: Iterable[str]) -> datetime | None:
         """Return when a lab is due for a student, or for a team: its latest date."""
+        dates = self.due_dates(slug, students)
+        known = [self.local(date) for date in dates if date]
+        return max(known, default=None) if all(dates) else None  # none is the latest
+
+    def due_dates(self, slug: str, students: Iterable[str]) -> list[datetime | None]:
+        """Return each student's due date for a lab, as it was written."""
         lab = self.lab(slug)
         extensions = {
             student.casefold(): date for student, date in lab.extensions.items()
         }
-        dates = [extensions.get(student.casefold(), lab.due) for student in students]
-        known = [self.local(date) for date in dates if date]
-        return max(known, default=None) if all(dates) else None  # none is the latest
+        return [extensions.get(student.casefold(), lab.due) for student in students]
 
     def local(self, when: datetime) -> datetime:
         """Convert a time to the course's time zone; a naive time is taken as local."""

@@ -35,8 +35,12 @@ MUTATING_FUNCTIONS = frozenset({
 })  # fmt: skip
 """Library functions that modify their first argument."""
 
+DISPLAYING_PACKAGES = frozenset({"IPython", "matplotlib", "p2pkit", "seaborn"})
+"""Packages whose functions show their arguments; any other's may modify them."""
+
 FUNCTIONS = (ast.FunctionDef, ast.AsyncFunctionDef, ast.Lambda)
 IMPORTS = (ast.Import, ast.ImportFrom)
+DEFINITIONS = (*FUNCTIONS, *IMPORTS, ast.ClassDef)
 
 _POSTPONE = "from __future__ import annotations as __postponed__\n"
 """Makes `symtable` skip annotations, without binding a name that a student uses."""
@@ -179,6 +183,20 @@ class Program:
             if statement in causes
         }
 
+    def skipped_uses(
+        self, needed: Collection[Statement], kept: Collection[Statement]
+    ) -> list[Statement]:
+        """Return the statements outside `kept` that use a variable of `needed` code."""
+        variables: set[str] = set()
+        skipped = []
+        for statement in self.statements:
+            if statement in needed:
+                if not isinstance(statement.node, DEFINITIONS):
+                    variables |= statement.writes - {"lab"}
+            elif statement not in kept and statement.reads & variables:
+                skipped.append(statement)
+        return skipped
+
     def text(self, cell: int, statements: Iterable[Statement]) -> str:
         """Return a cell with only some of its statements, each on its own lines."""
         left = [b""] * len(self._lines[cell])
@@ -227,11 +245,10 @@ class Program:
     def _add_modifications(self) -> None:
         """Add what statements modify in place: directly, by an alias, or by a call."""
         modules = {
-            name
+            name: package
             for statement in self.statements
             for part in _executed_nodes(statement.node)
-            if isinstance(part, IMPORTS)
-            for name in _bound_names(part)
+            for name, package in _packages(part)
         }
         defined: dict[str, list[Statement]] = defaultdict(list)
         aliases: dict[str, set[str]] = defaultdict(set)
@@ -285,7 +302,7 @@ def _executed_nodes(node: ast.AST) -> Iterator[ast.AST]:
             todo += reversed(list(ast.iter_child_nodes(current)))
 
 
-def _add_effects(statement: Statement, modules: set[str]) -> None:
+def _add_effects(statement: Statement, modules: Mapping[str, str]) -> None:
     """Record what the functions in a statement modify when they are called."""
     parts = list(ast.walk(statement.node))
     if not any(isinstance(part, FUNCTIONS) for part in parts):
@@ -298,7 +315,7 @@ def _add_effects(statement: Statement, modules: set[str]) -> None:
     statement.modifies_arguments = bool(changed & arguments)
 
 
-def _modified(node: ast.AST, modules: set[str]) -> set[str]:
+def _modified(node: ast.AST, modules: Mapping[str, str]) -> set[str]:
     """Return the names whose objects one piece of syntax modifies in place."""
     match node:
         case ast.Attribute() | ast.Subscript() if not isinstance(node.ctx, ast.Load):
@@ -312,10 +329,30 @@ def _modified(node: ast.AST, modules: set[str]) -> set[str]:
         case ast.Call(func=ast.Attribute(value=value, attr="seed")):
             return _root(value)
         case ast.Call(func=ast.Attribute(value=value, attr=name)):
-            return _root(value) - modules if name in MUTATING_METHODS else set()
+            return _root(value) - modules.keys() if name in MUTATING_METHODS else set()
+        case ast.Expr(value=ast.Call() as call) if _root(call) & modules.keys():
+            return _modified_by_library(call, modules)
         case ast.Expr(value=ast.Call(func=ast.Attribute(value=value))):
-            return _root(value) - modules - {"lab"}  # called for its effect
+            return _root(value) - {"lab"}  # called for its effect
     return set()
+
+
+def _modified_by_library(call: ast.Call, modules: Mapping[str, str]) -> set[str]:
+    """Return what a library's function modifies if it is called for its effect."""
+    (root,) = _root(call)
+    function = call.func.attr if isinstance(call.func, ast.Attribute) else root
+    if modules[root] in DISPLAYING_PACKAGES or function.startswith("draw"):
+        return set()
+    arguments = [*call.args[:1], *(keyword.value for keyword in call.keywords)]
+    objects = [argument for argument in arguments if not isinstance(argument, ast.Call)]
+    return set[str]().union(*map(_root, objects)) - modules.keys() - {"lab"}
+
+
+def _packages(node: ast.AST) -> Iterator[tuple[str, str]]:
+    """Yield each name that an import binds, with its top-level package."""
+    for alias in node.names if isinstance(node, IMPORTS) else ():
+        module = getattr(node, "module", None) or alias.name
+        yield alias.asname or alias.name.partition(".")[0], module.partition(".")[0]
 
 
 def _modified_by_call(

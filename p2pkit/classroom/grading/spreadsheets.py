@@ -50,15 +50,16 @@ def grades_table(grades: Sequence[Grade], roster: Roster | None = None) -> Table
     more = ["automatic", "late", "team", "changes", "comments"] if is_adjusted else []
     table = [["student", "lab", "points", "of", *ids, "notes", *people.headings, *more]]
     for grade in grades:
-        result = grade.result
-        graded = [check for check in result.checks if check.id not in grade.pending]
-        earned = {check.id: f"{check.earned:g}" for check in graded}
+        result = grade.published
+        earned = {check.id: f"{check.earned:g}" for check in result.checks}
         row = [result.student, result.lab, _points(result), f"{result.points:g}"]
         row += [earned.get(check_id, "") for check_id in ids]
         row += [result.refused or f"{len(result.notes)}", *people.cells(result.student)]
         if is_adjusted:
-            row += [_points(grade.entry.record.result), grade.late]
-            row += [" ".join(grade.entry.team), "; ".join(grade.steps)]
+            automatic = _points(grade.entry.record.result)
+            changes = "; ".join(grade.steps)
+            row += ["" if grade.doubts else automatic, grade.late]
+            row += [" ".join(grade.entry.team), "" if grade.doubts else changes]
             row.append(" ".join(grade.comments))
         table.append(row)
     return _with_nbval(table, grades)
@@ -84,6 +85,7 @@ def term_table(
     team_of: Callable[[str, str], Iterable[str]],
     unread: Collection[tuple[str, str]] = (),
     aliases: Collection[str] = (),
+    excused: Collection[tuple[str, str]] = (),
 ) -> Table:
     """Return a row for each student: points by lab, and the weighted total in percent.
 
@@ -91,7 +93,8 @@ def term_table(
     after `last_date`, a Unix time. While a grade is open, there is no total.
     `team_of` returns who shares a student's due date for a lab. `unread` has the
     students and labs whose work only a worksheet shows; their teams' grades are open.
-    So are the missing grades of `aliases`, whose work may be under another id.
+    So are the missing grades of `aliases`, whose work may be under another id. A lab
+    from which a student is `excused` is left out of her total.
     """
 
     def why_open(student: str, slug: str) -> str:
@@ -121,13 +124,19 @@ def term_table(
     )
     table = [["student", "name", *slugs, "total", "notes"]]
     for student in sorted({*names, *results}):
-        own = results[student]
+        waived = [slug for slug in slugs if (student, slug) in excused]
+        own = {
+            slug: result
+            for slug, result in results[student].items()
+            if slug not in waived
+        }
         reasons = {
             slug: own[slug].refused if slug in own else why_open(student, slug)
             for slug in slugs
         }
         points = [_points(own[slug]) if slug in own else "" for slug in slugs]
-        total = _term_total(own, reasons, weights)
+        reasons |= dict.fromkeys(waived, "excused")
+        total = _term_total(own, reasons, weights | dict.fromkeys(waived, 0))
         notes = _term_notes(own, reasons)
         table.append([student, names.get(student, ""), *points, total, notes])
     return table

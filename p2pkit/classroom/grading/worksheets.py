@@ -5,15 +5,17 @@ ledger keeps the listed time with the file that it was read with. That time is t
 unless one of the messages below applies.
 
 A student may upload between the worksheet and the download, or between the download and
-a copy of it. The report notes both from file dates. That misses a worksheet that was
-edited or copied, a download that was packed again, and a copy whose delay equals the
-offset of the server's time zone.
+a copy of it. File dates show both, and the time is then an interval. They miss a
+worksheet that was edited or copied, a download that was packed again, and a copy from a
+server whose time zone is ahead of the course's.
 """
 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
+from datetime import UTC, datetime
+from itertools import permutations
 from math import inf
 from pathlib import Path
 from typing import NamedTuple
@@ -25,14 +27,10 @@ from p2pkit.classroom.grading.platforms import parse_time
 from p2pkit.classroom.grading.register import Register
 from p2pkit.classroom.grading.settings import Settings
 from p2pkit.classroom.grading.times import (
-    MAX_ZONE_OFFSET_S,
     Interval,
     Upload,
     unix_time,
 )
-
-MAX_LEAD_S = 3600
-"""How long before a download its worksheet may be saved: in the same sitting."""
 
 TRANSFER_S = 30
 """How long before its file's date a download may have been made."""
@@ -40,18 +38,26 @@ TRANSFER_S = 30
 MARGIN_S = 60 + TRANSFER_S
 """How far a listed time, which has no seconds, must precede a download to be in it."""
 
+UNDATED_S = datetime(1980, 1, 2, tzinfo=UTC).timestamp()
+"""A zip file dates an entry 1 January 1980 if it has no date."""
+
 NO_WORKSHEET = (
     "no worksheet has the submission time; set the lab's gradebook to a new worksheet"
 )
 
 OLD_WORKSHEET = (
-    "the worksheet was saved over an hour before the download; download the worksheet "
+    "the worksheet was saved before the download; download the worksheet "
     "again, or if the download's file has a wrong date, grade it with --downloaded TIME"
 )
 
 LATER_UPLOAD = (
     "the worksheet has a later submission than the download, or one too close to "
     "it; grade a new download"
+)
+
+COPIED = (
+    "a download is dated later than the files in it, so a file may have the time of "
+    "another upload; grade that download with --downloaded TIME"
 )
 
 UNCHANGED = (
@@ -84,13 +90,9 @@ class _Snapshot(NamedTuple):
         return {time_s for time_s in times if time_s + MARGIN_S <= self.download_s}
 
     def with_times(self, times: list[_Listed]) -> _Snapshot:
-        """Add listed times; a worksheet from after the download beats the others."""
-        stale = frozenset(time_s for time_s, lead_s in times if lead_s > MAX_LEAD_S)
+        """Add listed times, which are stale if their worksheet is the older file."""
+        stale = frozenset(time_s for time_s, lead_s in times if lead_s > TRANSFER_S)
         listed = frozenset(time_s for time_s, lead_s in times if lead_s <= TRANSFER_S)
-        if not self.before_download(listed):
-            listed = frozenset(
-                time_s for time_s, lead_s in times if lead_s <= MAX_LEAD_S
-            )
         return self._replace(listed=listed, stale=stale)
 
 
@@ -98,11 +100,16 @@ class Worksheets:
     """Gives times to the files of one Moodle submitter at one lab."""
 
     def __init__(
-        self, downloads: Mapping[str, Download], register: Register, settings: Settings
+        self,
+        attempts: Iterable[Attempt],
+        downloads: Mapping[str, Download],
+        register: Register,
+        settings: Settings,
     ) -> None:
         self.downloads = downloads
         self.register = register
         self.settings = settings
+        self._packed = self._copies(attempts)
 
     def paired(self, attempts: list[Attempt]) -> list[Attempt]:
         """Return attempts with the time in today's worksheet, for the ledger to keep.
@@ -141,12 +148,16 @@ class Worksheets:
 
     def remark(self, counts: Attempt, uploads: Sequence[Upload]) -> str:
         """Return a remark if the uploads do not explain the current worksheet."""
+        for copy, other in permutations(uploads, 2):
+            is_between = self._packed.get(copy.date, inf) < other.date < copy.date
+            if is_between and copy.attempt.content != other.attempt.content:
+                return COPIED
         text = self._listed_today(counts)
-        if text == "":
-            return f"{NOT_LISTED}, or decide under [attempts]"
-        if (when := text or counts.label.when) and not parse_time(when):
-            advice = "use an English download that no spreadsheet has saved"
-            return f"the time {when!r} has an unknown or ambiguous format; {advice}"
+        path = self._path(counts.lab)
+        if text == "" and path:
+            saved_s = path.stat().st_mtime
+            is_newer = saved_s >= min(map(self._download_s, counts.sightings))
+            return f"{NOT_LISTED}, or decide under [attempts]" if is_newer else ""
         listed_s = unix_time(text or "", self.settings)
         downloads_s = [
             upload.date
@@ -160,44 +171,32 @@ class Worksheets:
         )
         return f"{LATER_UPLOAD}, or {advice}"
 
-    def is_early(self, attempt: Attempt) -> bool:
-        """Return whether an attempt's worksheets were all saved before its download."""
-        leads_s = [
-            self._lead_s(sighting) for sighting in attempt.sightings if sighting.when
-        ]
-        return TRANSFER_S < min(leads_s, default=0) <= MAX_LEAD_S
+    def unreadable_time(self, attempt: Attempt) -> str:
+        """Return what to do if an attempt has a time that cannot be read."""
+        when = self._listed_today(attempt) or attempt.label.when
+        if not when or parse_time(when):
+            return ""
+        advice = "use an English download that no spreadsheet has saved"
+        return f"the time {when!r} has an unknown or ambiguous format; {advice}"
 
-    def possible_copies(self, attempts: Iterable[Attempt]) -> Iterator[Download]:
-        """Yield the downloads that may be older than their date and a known upload.
+    def _copies(self, attempts: Iterable[Attempt]) -> dict[float, float]:
+        """Return, by the date of each download that may be a copy, that of its files.
 
         A copy has a later date than the files in it, so it seems to follow an upload
-        that came in between. Such an upload shows in a worksheet, or in a download with
-        newer files. A server in another time zone, or one that dates files by their
-        upload, looks the same, so only the teacher can tell.
+        that came in between. A server in another time zone, or one that dates files by
+        their upload, looks the same, so only the teacher can tell.
         """
         packed: dict[str, float] = defaultdict(float)  # its newest file, by download
-        listed = set()
-        for sighting in (
-            sighting for attempt in attempts for sighting in attempt.sightings
-        ):
-            if (
-                sighting.label.platform == "moodle"
-                and sighting.download in self.downloads
-            ):
+        for sighting in (seen for attempt in attempts for seen in attempt.sightings):
+            if sighting.label.platform == "moodle":
                 dated_s = unix_time(sighting.dated, self.settings)
                 packed[sighting.download] = max(packed[sighting.download], dated_s)
-                listed.add(unix_time(sighting.when, self.settings))
-        for id_, packed_s in sorted(packed.items()):
-            download = self.downloads[id_]
-            if download.is_stated or abs(download.time_s - packed_s) <= TRANSFER_S:
-                continue
-            newer = [
-                self.downloads[other] for other in packed if packed[other] > packed_s
-            ]
-            known = listed | {other.time_s for other in newer}
-            earliest_s = max(0, packed_s - MAX_ZONE_OFFSET_S - MARGIN_S)
-            if any(earliest_s < time_s < download.time_s for time_s in known):
-                yield download
+        return {
+            download.time_s: packed_s
+            for id_, packed_s in packed.items()
+            if (download := self.downloads.get(id_)) and not download.is_stated
+            if UNDATED_S < packed_s < download.time_s - TRANSFER_S
+        }
 
     def _upload(self, snapshot: _Snapshot, snapshots: list[_Snapshot]) -> Upload:
         """Return the upload that a download has."""
@@ -210,9 +209,14 @@ class Worksheets:
             elif other.attempt.id == attempt.id and other.download_s > download_s:
                 own |= snapshot.before_download(other.listed)
         own -= taken
-        earliest = max(snapshot.before_download(stale) | taken, default=-inf)
+        packed_s = self._packed.get(download_s, inf)
+        older = {time_s for time_s in stale if time_s <= packed_s}
+        earliest = max(snapshot.before_download(frozenset(older)) | taken, default=-inf)
         time = Interval(earliest, download_s)
-        if own:
+        if own and min(own) > packed_s:
+            time = Interval(earliest, max(own))
+            doubt = COPIED
+        elif own:
             time = Interval(min(own), max(own))
             doubt = ""
         elif max(listed | stale, default=None) in taken:

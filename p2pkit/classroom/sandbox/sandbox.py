@@ -502,6 +502,7 @@ class SandboxSubject:
         self.cells_for = behind
         self.limits = limits
         self.answer_cells = answering  # the cells that compute answers; None for all
+        self.has_returned_none = False  # as a function's result, or as an answer
         self._callers: dict[tuple[int, ...] | None, ChildConnection] = {}
 
     def protocol(
@@ -532,7 +533,9 @@ class SandboxSubject:
         answer = self._caller(cells).ask(0.0, task, name, *args)
         if answer.raised is not None:
             raise to_local_error(answer.raised)
-        return as_returned(decode_value(answer.value, self.structs))
+        value = as_returned(decode_value(answer.value, self.structs))
+        self.has_returned_none |= value is None and task in ("call", "value")
+        return value
 
     def _caller(self, cells: Sequence[int] | None) -> ChildConnection:
         key = None if cells is None else tuple(cells)

@@ -53,12 +53,14 @@ def test_a_file_without_a_secret_is_refused(
 @pytest.mark.slow
 @needs_sandbox
 @pytest.mark.parametrize("secret", ["", "words"])
-def test_grading_without_a_secret_says_that_hidden_seeds_can_be_computed(
+def test_an_older_folder_without_a_secret_says_that_hidden_seeds_can_be_computed(
     tmp_path: Path, secret: str
 ) -> None:
     place = tmp_path / "in" / "ada" / "lab0_wire.ipynb"
     place.parent.mkdir(parents=True)
     place.write_bytes(b"{")
+    (tmp_path / "out").mkdir()
+    (tmp_path / "out" / "grades.json").write_text("[]")
 
     run = grade(tmp_path / "in", "--out", tmp_path / "out", secret=secret)
 
@@ -174,11 +176,11 @@ def test_report_names_a_student_who_submitted_anothers_notebook(
     )
 
     report = (tmp_path / "out" / "report.txt").read_text("utf-8")
-    assert report.startswith(
-        "Needs your decision:\nlab0_wire: submitted a notebook that was not released"
+    assert report.startswith("For information:")  # no points depend on it
+    assert (
+        "lab0_wire: submitted a notebook that was not released for them: bob" in report
     )
-    assert "for them: bob;" in report
-    assert f"p2pkit: {report.splitlines()[1]}" in run.stderr
+    assert run.stdout.startswith("1 graded")
 
 
 @pytest.mark.slow

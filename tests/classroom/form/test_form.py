@@ -422,3 +422,13 @@ def test_typing_into_the_form_runs_no_cell_hooks(term):
     teacher.press("Next student")
 
     assert cell_hooks_fired(teacher.form) == []
+
+
+def test_one_button_settles_the_grades_that_share_a_reason(term):
+    term.write(f"mailed/cy/{SLUG}.ipynb", answered("Loss.", 40))
+    assert "no submission time" in term.grade("mailed")
+
+    Teacher().press('Accept "no-time": deduct only what is certain')
+
+    assert 'accept = ["no-time"]' in term.read("course.toml", ".")
+    assert "withheld" not in term.grade()

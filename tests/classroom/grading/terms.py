@@ -6,6 +6,7 @@ import csv
 import json
 import os
 import re
+import tomllib
 import zipfile
 from collections.abc import Iterator, Mapping, Sequence
 from datetime import datetime
@@ -13,6 +14,7 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
+import tomlkit
 from typer.testing import CliRunner
 
 from p2pkit.classroom.grading import choosing, notebooks
@@ -38,6 +40,7 @@ class Term:
     def __init__(self, folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         self.folder, self.runs = folder, 0
         self.printed = ""  # by the last run
+        self._accepted: Sequence[str] = ()
         monkeypatch.chdir(folder)
         monkeypatch.setattr(Batch, "run", lambda batch, _: self._run(batch))
         now_s = datetime(2026, 12, 31).timestamp()
@@ -109,11 +112,29 @@ class Term:
         os.utime(self.folder / name, (saved_s, saved_s))
         return name
 
+    def accept(self, *reasons: str) -> None:
+        """Accept some doubts in every lab from now on, whatever the settings are."""
+        self._accepted = reasons
+
+    def _settings_option(self) -> list[str]:
+        if not self._accepted:
+            return []
+        path = self.folder / "course.toml"
+        settings = tomllib.loads(path.read_text("utf-8") if path.exists() else "")
+        for source in sorted(self.folder.glob("labs/source/*")):
+            lab = settings.setdefault("labs", {}).setdefault(source.name, {})
+            lab["accept"] = list(self._accepted)
+        self.write("accepting.toml", tomlkit.dumps(settings))
+        return ["--settings", "accepting.toml"]
+
     def grade(self, *words: str, status: int | None = 0) -> str:
         """Return what a run prints, and what it writes only into the report."""
         environment = {"P2PKIT_COURSE_SECRET": "words"}
         run = CliRunner().invoke(
-            app, ["grade", "--trust", *words], env=environment, catch_exceptions=False
+            app,
+            ["grade", "--trust", *self._settings_option(), *words],
+            env=environment,
+            catch_exceptions=False,
         )
         assert status in (run.exit_code, None), run.output
         self.printed = run.output

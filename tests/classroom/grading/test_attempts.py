@@ -12,6 +12,7 @@ from tests.classroom.grading.uploads import SLUG, export, upload
 
 
 def test_the_active_submission_counts(course: Term) -> None:
+    course.accept("attempt")
     new = export(course, 2, (10, "ada", "03 10:00:00"), (40, "ben cy", "05 10:00:00"))
     course.grade(new)
     old = export(course, 1, (20, "ada", "04 10:00:00"), (30, "ben", "03 10:00:00"))
@@ -22,6 +23,7 @@ def test_the_active_submission_counts(course: Term) -> None:
 
 
 def test_own_work_that_beats_a_later_groups_is_reported(course: Term) -> None:
+    course.accept("attempt")
     works = (30, "ben", "03 10:00:00"), (40, "ben cy", "05 10:00:00")
     assert f"ben.{SLUG}: an earlier attempt" in course.grade(export(course, 1, *works))
     assert course.points() == {"ben": 30, "cy": 40}
@@ -30,6 +32,7 @@ def test_own_work_that_beats_a_later_groups_is_reported(course: Term) -> None:
 def test_an_assignment_that_the_roster_no_longer_gives_is_reported(
     course: Term,
 ) -> None:
+    course.accept("attempt")
     course.grade(upload(course, "Ada L/", 50))
     course.write("r.csv", "id,name\nada,Ada L\nada2,Ada L\n")
     assert "first read, but now 'Ada L' may be ada or ada2" in course.grade()

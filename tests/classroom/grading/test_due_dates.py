@@ -13,6 +13,7 @@ from tests.classroom.grading.terms import Term, notebook
 from tests.classroom.grading.uploads import (
     DUE,
     NEXT,
+    PENALTY,
     ROSTER,
     SLUG,
     blackboard,
@@ -34,7 +35,7 @@ def test_a_date_in_a_students_archive_closes_no_total(course: Term) -> None:
 
 
 def test_a_due_date_includes_its_last_second(course: Term) -> None:
-    course.write("course.toml", f'{DUE}timezone = "UTC"')
+    course.write("course.toml", DUE)
     course.grade(
         export(course, 1, (50, "ada", "05 23:59:59.9"), (60, "cy", "06 00:00:00"))
     )
@@ -42,6 +43,7 @@ def test_a_due_date_includes_its_last_second(course: Term) -> None:
 
 
 def test_a_file_date_in_the_future_closes_no_total(course: Term) -> None:
+    course.accept("no-time")
     course.write("course.toml", f"{ROSTER}{DUE}labs.{SLUG}.extensions.ben = 2027-03-01")
     for student, date_s in ("ada", 1_900_000_000), ("cy", 1_795_000_000):  # 2030, 2026
         course.write(path := f"in/{student}/{SLUG}.ipynb", notebook(100))
@@ -88,6 +90,7 @@ def test_a_copy_of_a_groups_file_keeps_its_extension(course, own, points) -> Non
 
 @pytest.mark.parametrize(("uploader", "points"), [("ada", 80), ("Blue", 50)])
 def test_a_copy_of_a_listed_groups_file(course, uploader, points) -> None:
+    course.accept("attempt")
     course.write("n.csv", f"{SLUG}/Lab 1_Red,ada,ben\n{SLUG}/Lab 1_Blue,ada,cy\n")
     course.write("course.toml", f"{ROSTER}{DUE}labs.{SLUG}.extensions.ben = 2026-11-10")
     for day, name in (8, "Red"), (9, uploader):
@@ -98,6 +101,7 @@ def test_a_copy_of_a_listed_groups_file(course, uploader, points) -> None:
 
 
 def test_a_copy_of_a_gradescope_groups_file_keeps_its_extension(course: Term) -> None:
+    course.accept("attempt")
     course.write("course.toml", f"{ROSTER}{DUE}labs.{SLUG}.extensions.ben = 2026-11-10")
     course.grade(export(course, 1, (80, "ada ben", "08 10:00:00")))
     text = "submission_81:\n  :submitters:\n  - :sid: ada\n"
@@ -138,22 +142,22 @@ def computer_in_utc():
 @pytest.mark.parametrize(
     ("setting", "when", "points", "is_named"),
     [
-        ("", "06 03:30:00", 40, True),
-        ("", "05 23:30:00", 50, False),
+        ("", "06 03:30:00", None, True),
+        ("", "05 23:30:00", None, True),
+        ("", "03 12:00:00", 50, False),
         ('timezone = "America/Los_Angeles"', "06 03:30:00", 50, False),
         ('timezone = "UTC"', "06 03:30:00", 40, False),
     ],
 )
-def test_names_the_computers_zone_if_work_is_late_in_it(
+def test_asks_for_the_zone_if_a_penalty_depends_on_it(
     course: Term, setting: str, when: str, points: int, is_named: bool
 ) -> None:
-    course.write("course.toml", DUE + setting)
+    course.write("course.toml", PENALTY + setting)
 
     course.grade(export(course, 7, (50, "ada", when)))
 
     assert course.points() == {"ada": points}
     for text in course.printed, course.read("report.txt"):
-        assert ("time zone, UTC" in text) == is_named
         assert ("timezone = " in text) == is_named
 
 

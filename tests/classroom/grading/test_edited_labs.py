@@ -50,11 +50,9 @@ def test_reports_a_mistake_in_the_lab(
 
     points, report = graded(folder)
 
-    assert points == ["50", "50"]
+    assert points == (["", ""] if name == CHECKS else ["50", "50"])
     assert f"{NO_POINTS} 1.2, 1.3, 2.1;" in report
-    assert ("a check itself raised an error for ada, ben;" in report) == (
-        name == CHECKS
-    )
+    assert ("2 students: a check itself raised an error" in report) == (name == CHECKS)
 
 
 def test_reports_a_notebook_from_before_an_exercise_was_added(folder: Path) -> None:
@@ -65,8 +63,8 @@ def test_reports_a_notebook_from_before_an_exercise_was_added(folder: Path) -> N
 
     points, report = graded(folder)
 
-    assert points == ["50", "100"]
-    assert "an exercise cell is missing for ada;" in report
+    assert points == ["", "100"]
+    assert f"ada.{LAB}: the notebook has other exercises" in report
     assert NO_POINTS not in report
 
 
@@ -81,4 +79,4 @@ def test_a_cut_that_the_course_lacks_needs_a_decision(folder: Path) -> None:
     printed = run_here(folder, "grade", "in", "--no-nbval")
 
     _, decisions = printed.split("Needs your decision")
-    assert "the notebooks of ada are of a shortened" in decisions
+    assert f"ada.{LAB}: the notebook has other exercises or points" in decisions

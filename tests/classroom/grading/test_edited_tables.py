@@ -52,6 +52,7 @@ def write_groups(term: Term, bens_group: str) -> str:
 def test_a_group_keeps_its_time_when_names_adds_a_member(
     term: Term, members: str
 ) -> None:
+    term.accept("teams")
     term.write("names.csv", f"{LAB}/Blue_2,{members}\n{LAB}/Red_1,ada\n")
     term.grade(write_groups(term, "Red"), "--names", "names.csv")
     assert term.points() == {"ada": 50, "ben": 80, "cy": 80}
@@ -62,6 +63,7 @@ def test_a_group_keeps_its_time_when_names_adds_a_member(
 
 
 def test_withholds_a_group_whose_members_have_different_times(term: Term) -> None:
+    term.accept("teams")
     term.grade(write_groups(term, "Blue"))
 
     assert term.points() == {"ada": 50, "ben": None, "cy": None}
@@ -73,6 +75,7 @@ def test_withholds_a_group_whose_members_have_different_times(term: Term) -> Non
 def test_rejects_only_values_merged_across_rows(
     term: Term, cells: str, status: int
 ) -> None:
+    term.accept("overrides")
     book = openpyxl.Workbook()
     headings = ["student", "lab", "points", "notes", "comment"]
     for row in headings, [], ["ada", LAB, 90, "pair", "Good."], ["007", LAB, 90]:
@@ -103,6 +106,7 @@ def test_rejects_values_that_would_be_lost(term: Term, text: str, problem: str) 
 
 
 def test_a_comment_of_several_lines_may_name_a_lab(term: Term) -> None:
+    term.accept("overrides")
     row = ["ada", LAB, 90, f"Good.\nAs in {LABS[1]}, add tests."]
     term.table("hand.csv", [["student", "lab", "points", "comment"], row])
 

@@ -57,7 +57,7 @@ def test_a_ledger_with_part_of_a_download_keeps_its_lab(term: Term) -> None:
         if NEXT in path.read_text():
             path.unlink()
     assert "belongs to no attempt" in term.grade()
-    assert term.points() == {"ada": 100}
+    assert term.points() == {"ada": None}
 
 
 @pytest.mark.parametrize("lost", ["ledger/index.json", "ledger"])
@@ -111,6 +111,7 @@ def test_a_late_return_to_a_replaced_file_is_late(term: Term, between, points) -
 
 @pytest.mark.parametrize("first", ["lada_LATE_11_400_", "lada_LATE_11_500_"])
 def test_a_dropped_late_mark_withholds_the_grade(term: Term, first: str) -> None:
+    term.accept("attempt")
     term.grade(upload(term, first, 80))
     assert "only some downloads" in term.grade(upload(term, "lada_11_500_", 80))
     assert term.points() == {"ada": None}
@@ -139,6 +140,7 @@ def test_two_marked_attempts_withhold_the_grade(term: Term) -> None:
 
 @pytest.mark.parametrize("folder", ["ada", "Submissions/L_Ada_ada_11"])
 def test_a_file_that_is_seen_again_is_reported(term: Term, folder: str) -> None:
+    term.accept("no-time")
     for day, points in enumerate([50, 100, 50], 1):
         files = {f"{folder}/{SLUG}.ipynb": notebook(points)}
         said = term.grade(term.download(f"{day}.zip", files, day))
@@ -149,6 +151,7 @@ def test_a_file_that_is_seen_again_is_reported(term: Term, folder: str) -> None:
 
 
 def test_partners_with_different_files_are_told_so(term: Term) -> None:
+    term.accept("attempt")
     term.write("course.toml", f'{ROSTER}pairs = [["ben", "ada", "cy"]]')
     term.grade(upload(term, "ada/", 10))
     assert "joint work" in term.grade("--explain", "ada")

@@ -172,7 +172,7 @@ def test_summary_names_the_skipped_checks_once() -> None:
     assert summary(Grade(Entry(Record("", result)), result)) == [
         "0 of 30 points.",
         "Check 2.1: 0 of 10 (Pinger is not written yet).",
-        "Not run, since an earlier check earned nothing: 2.2, 2.3.",
+        "Not run, since an earlier check failed: 2.2, 2.3.",
     ]
 
 

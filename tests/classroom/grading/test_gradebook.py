@@ -67,7 +67,9 @@ def test_late_work_without_a_timestamp_is_withheld_only_if_penalized(
     free = grade_of(entry, Settings(), ())
 
     assert (free.late, free.result.earned, free.result.refused) == ("yes", 90, "")
-    assert "enter late_days" in grade_of(entry, settings(tmp_path), ()).result.refused
+    assert not free.doubts
+    (doubt,) = grade_of(entry, settings(tmp_path), ()).doubts
+    assert "enter late_days" in doubt.why
 
 
 @pytest.mark.parametrize(

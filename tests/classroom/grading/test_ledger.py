@@ -96,6 +96,7 @@ def test_files_without_an_order_share_no_time(term: Term) -> None:
 
 
 def test_a_worksheet_that_is_newer_than_the_download_is_reported(term: Term) -> None:
+    term.accept("attempt")
     term.grade(term.download("old.zip", {ADA: notebook(10)}))
     term.worksheet("sheet.csv", 11, {"ada": ("", AFTER_DOWNLOAD)})
 
@@ -159,6 +160,7 @@ def test_a_file_in_another_assignment_replaces_no_grade(term: Term) -> None:
 @pytest.mark.parametrize("group", ["G_01", "A/B: it's", "Rot & Blau"])
 @pytest.mark.parametrize("partner", [True, False])
 def test_a_team_stays_when_groups_are_mixed_anew(term: Term, group, partner) -> None:
+    term.accept("attempt", "teams")
     term.write("course.toml", NOT_DUE)
     rows = {"ada": group, "ben": group * partner, "cem": "other"}
     term.worksheet("sheet.csv", 11, {it: (one, ON_TIME) for it, one in rows.items()})
@@ -172,17 +174,18 @@ def test_a_team_stays_when_groups_are_mixed_anew(term: Term, group, partner) -> 
 
 
 def test_pairs_of_a_later_lab_do_not_change_an_earlier_one(term: Term) -> None:
+    term.accept("teams")
     everyone = dict.fromkeys(["ada", "ben", "cem"], ("", ON_TIME))
     term.worksheet("sheet.csv", 11, everyone)
     term.write("course.toml", f'{SETTINGS}pairs = [["ada", "ben"]]')
     term.grade(term.download("a.zip", {ADA: notebook(8)}))
 
     term.write("course.toml", f'{SETTINGS}pairs = [["ada", "cem"]]')
-    assert "its pairs stay" in term.grade("a.zip")
+    assert "pairs have changed" in term.grade("a.zip")
     assert term.points() == {"ada": 8, "ben": 8}
 
     term.write("course.toml", f'{SETTINGS}labs.{SLUG}.pairs = [["ada", "cem"]]')
-    assert "its pairs stay" not in term.grade()
+    assert "pairs have changed" not in term.grade()
     assert term.points() == {"ada": 8, "cem": 8}
 
 
@@ -201,6 +204,7 @@ def test_an_override_holds_for_the_attempt_that_it_was_made_for(term: Term) -> N
 
 
 def test_overrides_are_read_from_every_sheet(term: Term) -> None:
+    term.accept("overrides")
     book = openpyxl.Workbook()
     for sheet, student in (book.active, "ada"), (book.create_sheet(), "ben"):
         sheet.append(["student", "lab", "points"])
@@ -275,6 +279,7 @@ def test_canvas_takes_every_row_or_the_teacher_is_warned(
         "sheet.csv",
         [
             ["Student", "ID", "SIS Login ID", "Section", "Group", title],
+            ["Points Possible", "", "", "", "", 100],
             ["Li, Ada", 11, "ada", "A", "Team_1_x", ""],
             ["Li, Ben", 12, "ben", "A", "Team_1_x", ""],
             ["Li, Cem", 13, "cem", "A", "", ""],
@@ -332,6 +337,7 @@ def test_an_interrupted_migration_or_write_loses_nothing(
 
 @pytest.mark.slow
 def test_grades_of_the_first_release_are_kept(term: Term) -> None:
+    term.accept("no-time")
     stored = Path(__file__).parents[3] / "labs/source/stored-0.1.0/grades/grades.json"
     (term.folder / "grades").mkdir()
     shutil.copy(stored, term.folder / "grades")
@@ -383,6 +389,8 @@ def test_removing_names_undoes_them(term: Term, setting, rows, roster, owner) ->
 
 @pytest.mark.parametrize("is_migrated", [False, True])
 def test_explain_writes_nothing(term: Term, is_migrated: bool) -> None:
+    term.write("course.toml", f'{SETTINGS}labs.{SLUG}.accept = ["no-time"]')
+
     def files() -> dict[Path, bytes]:
         return {it: it.read_bytes() for it in term.folder.rglob("*") if it.is_file()}
 
@@ -441,6 +449,7 @@ def test_a_stale_worksheet_is_reported(term: Term) -> None:
 
 @pytest.mark.parametrize(("day", "points"), [(1, 100), (3, 70)])
 def test_a_migrated_attempt_has_no_file_date(term: Term, day: int, points: int) -> None:
+    term.accept("attempt", "no-time")
     write_old_grades(term)
     new = term.download("new.zip", {f"ada/{FILE}": notebook(100)}, 2)
     assert "grade the earlier download again" in term.grade(new, status=1)
@@ -562,6 +571,7 @@ def test_every_stale_worksheet_is_reported(term: Term, rereads: bool) -> None:
 
 
 def test_a_run_without_downloads_stores_the_time(term: Term) -> None:
+    term.accept("attempt")
     sheet_of(term, None)
     term.grade(term.download("a.zip", {ADA: notebook(100)}, 4))
     sheet_of(term, 4)
@@ -577,6 +587,7 @@ def test_a_run_without_downloads_stores_the_time(term: Term) -> None:
 
 @pytest.mark.parametrize(("day", "points"), [(4, 100), (6, None)])
 def test_a_time_after_the_files_date_is_reported(term: Term, day, points) -> None:
+    term.accept("attempt")
     sheet_of(term, 8)
     files = {ADA: notebook(100), BEN: notebook(1)}
     assert "has a later submission" in term.grade(term.download("a.zip", files, day))
@@ -588,6 +599,7 @@ def test_a_time_after_the_files_date_is_reported(term: Term, day, points) -> Non
 
 
 def test_a_removed_submission_is_reported(term: Term) -> None:
+    term.accept("attempt")
     sheet_of(term, 8)
     said = term.grade(term.download("a.zip", {ADA: notebook(100)}, 8))
     assert "it was removed" not in said
@@ -598,6 +610,7 @@ def test_a_removed_submission_is_reported(term: Term) -> None:
 
 
 def test_a_final_grade_from_before_the_attempt_is_reported(term: Term) -> None:
+    term.accept("overrides")
     term.write("hand.csv", f"student,lab,points,attempt\nben,{SLUG},0,\n")
     term.download("a.zip", {ADA: notebook(9)})
     assert "entered before" not in term.grade("a.zip", "--overrides", "hand.csv")
@@ -707,6 +720,7 @@ def test_a_moodle_groups_upload_to_another_lab_is_left_out(term, stray, order) -
 
 
 def test_a_stray_notebook_fixes_no_team(term: Term) -> None:
+    term.accept("attempt", "teams")
     rows = {"ada": ("R", ON_TIME), "ben": ("R", ON_TIME), "cem": ("B", ON_TIME)}
     term.worksheet("sheet.csv", 11, rows)
     red, blue = moodle_prefix("R", 1), moodle_prefix("B", 2)
@@ -718,11 +732,11 @@ def test_a_stray_notebook_fixes_no_team(term: Term) -> None:
     said = term.grade(term.download("b.zip", {files[2]: notebook(9)}, 9))
 
     assert term.points(NEXT) == {"ada": 9, "cem": 9}
-    assert f"{SLUG}, {NEXT}: the teams are the roster's groups" in said
+    assert f"{NEXT}, 2 students: the teams are the roster's groups" in said
 
     sheets = "".join(f'labs.{it}.gradebook = "sheet.csv"\n' for it in (SLUG, NEXT))
     term.write("course.toml", SETTINGS + sheets)
-    assert "the team" not in term.grade()
+    assert "the roster's groups" not in term.grade()
 
 
 @pytest.mark.parametrize("runs_before", range(3))
@@ -813,6 +827,7 @@ def test_a_new_notebook_in_a_code_page_is_refused(term):
 
 
 def test_a_graded_notebook_in_a_code_page_is_graded_again_as_it_was_read(term):
+    term.accept("no-time")
     path = submit_in_a_code_page(term)
     with pytest.MonkeyPatch.context() as patch:  # 1.2.4 accepted it
         patch.setattr(notebooks, "is_unicode", lambda _: True)

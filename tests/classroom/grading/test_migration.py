@@ -63,6 +63,7 @@ def moodle(term: Term, label: Label, day: int) -> str:
 def test_a_file_uploaded_again_keeps_its_time(
     term: Term, days: tuple[int, int]
 ) -> None:
+    term.accept("attempt")
     store(term, ADA)
 
     for day in days:
@@ -71,6 +72,7 @@ def test_a_file_uploaded_again_keeps_its_time(
 
 
 def test_a_later_submission_in_the_worksheet_is_reported(term: Term) -> None:
+    term.accept("attempt")
     store(term, ADA)
 
     assert "the worksheet has a later submission" in term.grade()
@@ -87,6 +89,7 @@ def test_a_changed_team_is_reported(term: Term) -> None:
 
 @pytest.mark.parametrize(("day", "points"), [(3, 50), (9, 90)])
 def test_a_later_gradescope_export_decides(term: Term, day: int, points: int) -> None:
+    term.accept("attempt")
     people = (("ada", "ada@example.org"),)
     store(term, Label("gradescope", "submission_31", number="31", people=people))
     files = {
@@ -102,6 +105,7 @@ def test_a_later_gradescope_export_decides(term: Term, day: int, points: int) ->
 
 
 def test_adjusted_grades_without_their_entries_are_refused(term: Term) -> None:
+    term.accept("attempt")
     store(term, ADA)
     term.write("by_hand.csv", f"student,lab,adjust\nada,{LAB},-5\n")
     term.grade("--overrides", "by_hand.csv")

@@ -1,4 +1,4 @@
-"""Points that may be lost to a newer Python than the grader's are reported."""
+"""Points that may be lost to a newer Python than the grader's are withheld."""
 
 import sys
 
@@ -32,12 +32,13 @@ def submit(folder, student, version):
     if version:
         notebook.metadata["language_info"] = {"name": "python", "version": version}
     if student != "ben":
-        del notebook.cells[6:9]
+        answers = (cell for cell in notebook.cells if "BEGIN SOLUTION" in cell.source)
+        next(answers).source = "from math import a_newer_function"
     (folder / "in" / student).mkdir(parents=True)
     nbformat.write(notebook, folder / "in" / student / f"{LAB}.ipynb")
 
 
-def test_reports_lost_points_on_a_newer_python_until_they_are_settled(tmp_path):
+def test_withholds_lost_points_on_a_newer_python_until_they_are_settled(tmp_path):
     write_ring_lab(tmp_path / "labs", LAB)
     for student, version in VERSIONS.items():
         submit(tmp_path, student, version)
@@ -46,12 +47,11 @@ def test_reports_lost_points_on_a_newer_python_until_they_are_settled(tmp_path):
     run_here(tmp_path, "grade", "in")
 
     points = {row["student"]: row["points"] for row in rows(grades / "grades.csv")}
-    assert points == dict.fromkeys(VERSIONS, "50") | {"ben": "100"}
+    assert [student for student in points if not points[student]] == ["ada"]
     report = (grades / "report.txt").read_text("utf-8")
     heading, decision = report.partition("For information:")[0].strip().splitlines()
     assert heading == "Needs your decision:"
-    assert f"may have failed: ada ({NEXT});" in decision
-    assert f"than the grader's {OURS}," in decision
+    assert decision.startswith(f"ada.{LAB}: the code raised an error that a newer")
     assert "--fresh, as docs/grading.md shows" in decision
     for student in VERSIONS:
         page = (grades / "feedback" / student / f"{LAB}.html").read_text("utf-8")

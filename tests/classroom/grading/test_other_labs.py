@@ -42,6 +42,7 @@ def feedback_names(slug: str) -> list[str]:
 
 @pytest.mark.parametrize("form", ["{}_{}_500_", "{}_{}_assignsubmission_file/"])
 def test_a_listed_team_is_bound_to_its_lab(term: Term, form: str) -> None:
+    term.accept("attempt")
     first = {"ada": 90, "ben": 90, "cy": 10, "di": 10}
     term.write("names.csv", "red_11,ada,ben\nblue_12,cy,di\n")
     assert f"begin the row with {SLUG}/" in term.grade(teams(term, SLUG, form))
@@ -60,19 +61,24 @@ def test_a_listed_team_is_bound_to_its_lab(term: Term, form: str) -> None:
 
 
 def test_a_gradebook_that_gives_two_labs_their_teams_is_reported(term: Term) -> None:
+    term.accept("teams")
     for name in "a.csv", "b.csv":
         term.write(name, "ID number,Group\nada,Red\nben,Red\ncy,Blue\ndi,Blue\n")
     books = f'{SETTINGS}labs.{SLUG}.gradebook = "a.csv"\nlabs.{NEXT}.gradebook = '
     term.write("course.toml", f'{books}"a.csv"')
-    assert f"{SLUG}: its teams are from" in term.grade(teams(term, SLUG, "{}_{}_500_"))
+    assert f"{SLUG}, 4 students: the teams are from" in term.grade(
+        teams(term, SLUG, "{}_{}_500_")
+    )
     term.write("course.toml", f'{books}"b.csv"')
-    assert "its teams" not in term.grade()
+    assert "the teams" not in term.grade()
 
 
 @pytest.mark.parametrize(
     "platform", ["moodle", "canvas", "blackboard", "brightspace", "gradescope", "ilias"]
 )
 def test_a_stray_attempt_carries_nothing_of_its_assignment(term, platform) -> None:
+    term.accept("no-time")
+
     def download(first: int, title: str, labs: dict[str, str]) -> str:
         people = [Person(it, it, "Li", first + PEOPLE.index(it)) for it in labs]
         files = metadata([[it] for it in people]) if platform == "gradescope" else {}
@@ -82,7 +88,7 @@ def test_a_stray_attempt_carries_nothing_of_its_assignment(term, platform) -> No
             files[path] = notebook(80, path)
         return term.download(f"{first}.zip", files)
 
-    settings = SETTINGS + DUE
+    settings = f'timezone = "UTC"\n{SETTINGS}{DUE}'
     if platform == "moodle":
         on_time = "", datetime(2026, 11, 5)
         term.worksheet("a.csv", 100, dict.fromkeys(PEOPLE, on_time))
@@ -125,6 +131,7 @@ def test_feedback_has_the_number_of_the_labs_worksheet(term: Term) -> None:
 
 
 def test_an_earlier_upload_in_a_newer_download_is_reported(term: Term) -> None:
+    term.accept("attempt")
     for day, number in enumerate((50, 60, 50), start=1):
         files = {f"liada_11_{number}_{SLUG}.ipynb": notebook(number)}
         said = term.grade(term.download(f"{day}.zip", files, day))
@@ -153,6 +160,8 @@ def test_a_group_gets_no_time_from_the_roster(term, day, other_day, points) -> N
 
 
 def test_a_stored_attempt_does_not_move_to_a_namesake(term: Term) -> None:
+    term.accept("attempt")
+
     def download(day: int) -> str:
         files = {f"Wei Li_100_assignsubmission_file/{SLUG}.ipynb": notebook(day)}
         return term.download(f"{day}.zip", files, day)
@@ -246,6 +255,7 @@ def test_a_late_time_after_the_files_date_is_withheld(term: Term) -> None:
 
 
 def test_an_override_for_the_first_attempt_stays_with_it(term: Term) -> None:
+    term.accept("overrides")
     term.write("course.toml", SETTINGS + DUE)
     term.write("o.csv", f"student,lab,late_days\nada,{SLUG},1\n")
     for day, points in enumerate((50, 100, 50), start=1):

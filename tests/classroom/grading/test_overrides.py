@@ -21,6 +21,7 @@ def test_an_override_opens_no_lab(course: Term) -> None:
 def test_reports_an_early_override_that_passes_to_another_file(
     course, submitter
 ) -> None:
+    course.accept("overrides")
     settings = f'{ROSTER}overrides = "o.csv"\npairs = [["ada", "ben"]]\n'
     course.write("course.toml", settings)
     course.write("o.csv", f"student,lab,adjust\nada,{SLUG},-30\n")

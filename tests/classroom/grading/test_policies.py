@@ -130,16 +130,16 @@ def test_correct_personal_notebook_earns_full_points(
 
 @pytest.mark.slow
 @needs_sandbox
-def test_copied_notebook_is_flagged_and_fails_the_personal_questions(
+def test_copied_notebook_that_fails_the_personal_questions_is_withheld(
     personal: Graded,
 ) -> None:
     bob = personal.results["bob"]
 
     assert bob["notes"][0].startswith(f"{WRONG_TICKET} (it names ada)")
-    assert personal.failed_checks("bob") == ["3.1", "3.2"]
-    assert bob["earned"] == 90
+    assert "withheld" in bob["refused"]
+    assert "the checks gave 90 points" in personal.page("bob")
     assert WRONG_TICKET.replace("'", "&#x27;") in personal.page("bob")
-    assert "was not released for them: bob;" in personal.run.stderr
+    assert "bob.lab0_wire: the notebook was not released for" in personal.run.stderr
 
 
 def test_questions_differ_from_student_to_student() -> None:

@@ -69,6 +69,7 @@ def test_a_settled_course_prints_only_its_totals(term: Term) -> None:
 
 
 def test_spare_uploads_are_not_counted_as_failures(term: Term) -> None:
+    term.accept("attempt", "no-time")
     term.write(f"in/ada/{SLUG}.ipynb", notebook(80))
     term.write(f"in/ada/{SLUG}-Copy1.ipynb", notebook(70))
     term.write(f"in/ada/{SLUG}-Copy2.ipynb", notebook(80))
@@ -85,7 +86,7 @@ def test_a_cause_of_the_whole_class_is_said_once(term: Term) -> None:
     term.grade("a.zip")
 
     (line,) = decisions(term)
-    assert line.startswith(f"{SLUG}, 3 students: the points are withheld: the work")
+    assert line.startswith(f"{SLUG}, 3 students: the work")
     assert "0 graded (0 unchanged), 3 withheld, 0 not graded" in term.printed
 
 
@@ -101,6 +102,7 @@ def test_the_teacher_corrects_the_date_of_a_copied_download(term: Term) -> None:
 
 
 def test_an_upload_between_the_two_clicks_gets_one_line(term: Term) -> None:
+    term.accept("attempt")
     worksheet(term, ada=3, ben=9, cy=7)
     set_date("a.zip", 9, 11, 59)
     term.grade("a.zip")
@@ -117,10 +119,12 @@ def test_an_upload_between_the_two_clicks_gets_one_line(term: Term) -> None:
 def test_a_later_worksheet_corrects_one_from_before_the_download(term: Term) -> None:
     set_date("sheet.csv", 9, 11, 55)
     set_date("a.zip", 9, 12, 5)
-    assert "a new worksheet would correct it" in term.grade("a.zip")
+    assert "download the worksheet again" in term.grade("a.zip")
+    assert term.points() == {"ada": None, "ben": None, "cy": None}
 
     worksheet(term, ada=3, ben=9, cy=7)
-    assert "a new worksheet" not in term.grade()
+    assert "download the worksheet again" not in term.grade()
+    term.grade("a.zip", "--downloaded", "2026-12-09T12:05")  # its files are older
     assert term.points() == {"ada": 80, "ben": 40, "cy": 60}
 
 
@@ -155,13 +159,13 @@ def test_no_regrade_is_asked_for_a_student_who_left(term: Term, monkeypatch) -> 
 
 @pytest.mark.parametrize(("day", "points"), [(2, 80), (5, 100)])
 def test_a_mailed_file_is_compared_with_the_upload(term: Term, day, points) -> None:
+    term.accept("attempt", "no-time")
     term.write(path := f"mailed/ada/{SLUG}.ipynb", notebook(100))
     set_date(path, day)
     term.grade("a.zip", "mailed")
     assert term.points()["ada"] == points
-    mailed, uploaded = ids(term)
-    counting = mailed if points == 100 else uploaded
-    assert f"{counting} counts now" in term.read("report.txt")
+    _, uploaded = ids(term)
+    assert (f"{uploaded} counts now" in term.read("report.txt")) == (points < 100)
 
     term.write("o.csv", f"student,lab,late_days,attempt\nada,{SLUG},0,all\n")
     mark(term, {ids(term)[0]: "counts"})  # it has no time, so it is listed first

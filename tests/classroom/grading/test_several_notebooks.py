@@ -101,6 +101,7 @@ def test_handout_alone_is_graded(course: Term) -> None:
 
 
 def test_teacher_chooses_among_notebooks_with_work(course: Term) -> None:
+    course.accept("attempt")
     files = {f"ada/{FILE}": notebook(30), f"ada/{SLUG}_FINAL.ipynb": notebook(80)}
     output = course.grade(course.download("all.zip", files))
     first, final = ids(course)
@@ -118,6 +119,7 @@ def test_teacher_chooses_among_notebooks_with_work(course: Term) -> None:
 
 
 def test_chosen_notebook_keeps_the_time_of_its_submission(course: Term) -> None:
+    course.accept("attempt")
     course.write("course.toml", f'roster = "s.csv"\ncolumn = "ID number"\n{DUE}')
     for day, when in (1, ON_TIME), (2, LATE):
         course.worksheet("s.csv", 11, {"ada": ("", when)})

@@ -87,7 +87,7 @@ def test_reports_labs_that_share_a_grade_column(
 
     term.grade(set_up(term, "canvas", settings), "ben")
 
-    line = f"import/{LABS[1]}.csv would overwrite the grades of {LAB} in 'Lab 1 (77)'"
+    line = f"is not written: it would overwrite the grades of {LAB} in 'Lab 1 (77)'"
     assert (line in term.read("report.txt")) == is_shared
 
 
@@ -104,12 +104,13 @@ def test_reports_a_column_without_a_maximum(
     term: Term, platform: str, maximum: str
 ) -> None:
     term.grade(set_up(term, platform, f'labs.{LAB}.grade_column = "Lab 1"'))
-    assert "not scaled" not in term.read("report.txt")
+    assert "cannot be scaled" not in term.read("report.txt")
     term.write("class.csv", term.read("class.csv", ".").replace(maximum, ""))
 
     term.grade()
 
-    assert "not scaled" in term.read("report.txt")
+    assert "cannot be scaled" in term.read("report.txt")
+    assert not (term.folder / f"grades/import/{LAB}.csv").exists()
 
 
 @pytest.mark.parametrize(

@@ -16,6 +16,7 @@ from tests.classroom.grading.uploads import (
 
 
 def test_a_group_that_resubmits_keeps_its_team(course: Term) -> None:
+    course.accept("attempt")
     course.write("r.csv", "id,name,Group\nada,A L,Red\nben,B M,Red\ncy,C N,Blue\n")
     course.grade(upload(course, "red_11_500_", 50))
     course.write("r.csv", "id,name,Group\nada,A L,Red\nben,B M,Blue\ncy,C N,Red\n")
@@ -50,11 +51,12 @@ def test_an_id_repeated_in_a_row_of_names_is_no_team(course) -> None:
 
 @pytest.mark.parametrize(("first", "is_new"), [("", True), ('["ada", "ben"]', False)])
 def test_changed_pairs_are_compared_without_case(course, first, is_new) -> None:
+    course.accept("teams")
     course.write("course.toml", f"pairs = [{first}]\n")
     course.grade(upload(course, "ada/", 50))
     course.write("course.toml", 'pairs = [["Ada", "Ben"]]\n')
     course.grade()
-    assert ("its pairs stay as they were" in course.read("report.txt")) == is_new
+    assert ("pairs have changed" in course.read("report.txt")) == is_new
 
 
 def test_stored_pairs_follow_the_case_of_the_roster(course: Term) -> None:

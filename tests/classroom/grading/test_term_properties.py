@@ -127,6 +127,7 @@ def test_order_and_batching_of_downloads_do_not_matter(
 ) -> None:
     term, rng = Term(tmp_path, monkeypatch), random.Random(seed)
     labs, downloads = generate(term, rng)
+    term.accept("overrides")  # they precede the attempts
 
     term.grade(*downloads)
     for out in ("one", "other"):
@@ -185,7 +186,6 @@ class Course:
         ]
         self.due = datetime(2026, 12, 4) if is_close else DUE + timedelta(days=1)
         self.graded: set[Upload] = set()
-        self.unlisted: set[Upload] = set()  # minutes after a download's worksheet
         self.marks: dict[tuple[str, ...], int] = {}  # the file that counts, by team
         term.write(
             "course.toml",
@@ -254,13 +254,12 @@ class Course:
         assert {*given} == {it for it in STUDENTS if self.true_points(it)}
         for student, points in given.items():
             if points is None:
-                causes = re.findall(".*(?:late_days|attempts]).*", report)
+                causes = re.findall(
+                    ".*(?:late_days|attempts]|timezone|--downloaded).*", report
+                )
                 assert any(re.search(rf"\b{student}\b", it) for it in causes)
-            elif points != self.true_points(student):
-                # A trusted worksheet cannot show an upload that followed it.
-                team = {"ada", "ben"} if student in ("ada", "ben") else {student}
-                assert any(team & {*it.team} for it in self.unlisted), student
-                assert "a new worksheet would correct it" in report
+            else:
+                assert points == self.true_points(student), student
         return [*given.values()].count(None)
 
 
@@ -272,6 +271,7 @@ def test_a_grade_is_true_or_withheld_whatever_the_worksheet(
     tmp_path: Path, monkeypatch, seed: int, is_careful: bool, is_close: bool
 ) -> None:
     term, rng = Term(tmp_path, monkeypatch), random.Random(seed)
+    term.accept("teams")  # the worksheet is the roster too
     course, downloads = Course(term, rng, is_close=is_close), []
     course.save_worksheet(datetime(2026, 11, 30))
 
@@ -281,10 +281,6 @@ def test_a_grade_is_true_or_withheld_whatever_the_worksheet(
         gap = 0 if is_careful else rng.choice([0, None, None, *gaps])
         if gap is not None:
             course.save_worksheet(datetime(2026, 12, day) + timedelta(minutes=gap))
-        if gap in (-8, -3):
-            at = datetime(2026, 12, day)
-            listed = course.current(at + timedelta(minutes=gap))
-            course.unlisted |= {*course.current(at)} - {*listed}
         downloads.append(course.save_download(day))
         term.grade(downloads[-1], *rng.sample(downloads, 1), status=None)
         withheld = course.check()

@@ -1,9 +1,8 @@
 """A Moodle grade has its true attempt and penalty, or is withheld.
 
-The exception is a worksheet that is trusted although an upload came between it and its
-download, or between a download and its copy; the report notes both. The model knows
-when Ada really uploaded each file. The grader sees only the dates of downloads, their
-files and worksheets, and runs no notebook.
+The exception is an upload between a download and its copy, if the server's time zone
+hides that. The model knows when Ada really uploaded each file. The grader sees only the
+dates of downloads, their files and worksheets, and runs no notebook.
 """
 
 from __future__ import annotations
@@ -29,6 +28,7 @@ from p2pkit.classroom.grading.register import Register
 from p2pkit.classroom.grading.results import Record, Result
 from p2pkit.classroom.grading.settings import LabSettings, Late, Settings
 from p2pkit.classroom.grading.times import date_text
+from p2pkit.classroom.grading.worksheets import COPIED
 from tests.support.sizes import large
 
 MINUTE, HOUR, DAY = 60, 3600, 86_400
@@ -94,8 +94,7 @@ class Course:
         self.ledger: dict[str, Attempt] = {}
         self.downloads: dict[str, Download] = {}
         self.graded: list[Saved] = []
-        self.sheets: list[int] = []
-        self.read: set[tuple[Saved, int]] = set()  # with each worksheet's date
+        self.is_order_asked = False
 
     def near(self, at: int) -> int:
         spread = self.rng.choice([90, 15 * MINUTE, 10 * HOUR, 3 * DAY])
@@ -108,7 +107,6 @@ class Course:
         upload = self.current(at)
         self.register.when = date_text(upload.minute, is_zipped=True) if upload else ""
         os.utime(self.sheet, (at, at))
-        self.sheets.append(at)
 
     def download(self, at: int, *, is_copy: bool = False) -> Saved:
         upload = self.current(at)
@@ -130,24 +128,23 @@ class Course:
             new = Attempt("lab", one.upload.file, (seen,), ("ada",))
             self.ledger[new.id] = merged(self.ledger.get(new.id), new)
         self.graded += downloads
-        self.read |= {(one, at) for one in self.graded for at in self.sheets[-1:]}
         chooser = Chooser(
             [*self.ledger.values()], self.downloads, self.register, self.settings, {}
         )
         stored = msgspec.json.encode({it.id: it for it in chooser.paired})
         self.ledger = msgspec.json.decode(stored, type=dict[str, Attempt])
-        self.noted = {*chooser.worksheets.possible_copies(chooser.paired)}
         history = chooser.histories["ada", "lab"]
         self.counts = history.counts
-        self.is_order_asked = "the newest download counts" in history.doubt
         if not (history.counts and history.upload):
             assert "[attempts]" in history.doubt
             return None
         entry = Entry(Record("", Result("ada", "lab", "", 100, 100)))
         entry = structs.replace(entry, time=history.upload.time)
-        result = grade_of(entry, self.settings, []).result
-        assert "late_days" in result.refused or not result.refused
-        return None if result.refused else (history.counts.content, result.earned)
+        grade = grade_of(entry, self.settings, [])
+        if grade.doubts or COPIED in history.doubts:
+            return None
+        self.is_order_asked = "the newest download counts" in history.doubt
+        return history.counts.content, grade.result.earned
 
     def truth(self) -> tuple[str, float]:
         uploads = sorted({it.upload for it in self.graded}, reverse=True)
@@ -156,22 +153,15 @@ class Course:
         return first.file, max(0, 100 - 10 * days)
 
     def is_undecidable(self) -> bool:
-        """Return whether a trusted worksheet lists another upload than the download.
+        """Return whether an upload came between a download and its file's date.
 
-        docs/platforms.md names both cases. The second one must be in the report, unless
-        the copy's delay equals the offset of the server's zone.
+        The dates in the download show that, unless the server is in another zone.
         """
-        for one, sheet_s in self.read:
-            listed = self.current(sheet_s)
-            if listed and listed.at < one.upload.at and sheet_s >= one.date - HOUR:
-                return True  # an upload between a worksheet and its download
-        return any(  # an upload between a download and its file's date
+        return any(
             one.at < upload.at and upload.minute + 90 <= one.date
             for one in self.graded
-            if self.downloads[str(one.at)] in self.noted
-            or self.is_order_asked
-            or (self.server and abs(one.date - self.packed(one)) <= 30)
             for upload in self.uploads
+            if self.server or self.is_order_asked or upload.minute <= one.at
         )
 
     def live(self) -> Counter[str]:
@@ -210,11 +200,10 @@ def courses(folder: Path, seed: int, count: int = CASES) -> list[Course]:
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", SEEDS)
 def test_a_grade_is_true_or_withheld(tmp_path: Path, seed: int) -> None:
-    # The two races spoil 1.6% of the grades, but up to 4.6% in a sample of `CASES`.
     sample = courses(tmp_path, seed, 4 * CASES)
     counts = sum((one.live() for one in sample), Counter[str]())
     assert counts["given"] > 0.4 * counts.total()
-    assert counts["wrong"] < 0.03 * counts.total()
+    assert counts["wrong"] < 0.005 * counts.total()
 
 
 @pytest.mark.slow
@@ -224,7 +213,10 @@ def test_the_routine_withholds_only_near_a_download(tmp_path: Path, seed: int) -
         is_near = False
         for at in course.times:
             course.save_worksheet(saved_s := at + course.rng.randint(30, 5 * MINUTE))
-            is_near |= any(at - 11 * MINUTE < it.at <= saved_s for it in course.uploads)
+            # The files from a server in a western zone make a download look like a copy.
+            since = at - 11 * MINUTE + min(0, course.server)
+            is_near |= course.server < 0 and course.has_upload_dates
+            is_near |= any(since < it.at <= saved_s for it in course.uploads)
             given = course.grade(course.download(at))
             assert given == course.truth() or (is_near and given is None)
 
@@ -234,6 +226,9 @@ def test_the_routine_withholds_only_near_a_download(tmp_path: Path, seed: int) -
 def test_a_new_download_and_worksheet_settle_a_grade(tmp_path: Path, seed: int) -> None:
     for course in courses(tmp_path, seed):
         course.live()
+        for id_, download in course.downloads.items():  # as with --downloaded
+            stated = structs.replace(download, time_s=int(id_), is_stated=True)
+            course.downloads[id_] = stated
         course.save_worksheet(DUE_S + 20 * DAY + MINUTE)
         given = course.grade(course.download(DUE_S + 20 * DAY))
         if course.check(given) == "withheld":
@@ -243,4 +238,7 @@ def test_a_new_download_and_worksheet_settle_a_grade(tmp_path: Path, seed: int) 
             # An earlier copy may hold an earlier upload, which no worksheet lists.
             first = min(it.at for it in course.graded if it.upload.file == file)
             is_repeated = [it.file for it in course.uploads].count(file) > 1
-            assert is_repeated or first - course.uploads[-1].at < 2 * DAY
+            looks_copied = course.server < 0 and course.has_upload_dates
+            assert (
+                is_repeated or looks_copied or first - course.uploads[-1].at < 2 * DAY
+            )

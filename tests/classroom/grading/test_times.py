@@ -8,7 +8,7 @@ import re
 import shutil
 import time
 import zipfile
-from datetime import datetime
+from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
@@ -17,7 +17,7 @@ from p2pkit.classroom.lab_files import Course
 from p2pkit.core import LabError
 from tests.classroom.grading.platforms import moodle_prefix
 from tests.classroom.grading.terms import LABS, Term, ids, mark, notebook
-from tests.classroom.grading.uploads import DUE, ROSTER, upload
+from tests.classroom.grading.uploads import DUE, PENALTY, ROSTER, upload
 
 SLUG = LABS[0]
 SETTINGS = f"""\
@@ -104,9 +104,9 @@ def test_a_marked_attempt_does_not_keep_its_predecessors_time(term: Term) -> Non
 
 
 @pytest.mark.parametrize(
-    ("minutes", "points"), [(-5, 100), (0.5, 100), (3, 100), (61, None)]
+    ("minutes", "points"), [(-5, 100), (0.5, 100), (3, None), (61, None)]
 )
-def test_only_a_worksheet_of_the_same_sitting_is_trusted(term, minutes, points) -> None:
+def test_only_a_later_worksheet_is_trusted(term, minutes, points) -> None:
     worksheet(term, ada=4)
     saved_s = datetime(2026, 12, 9).timestamp() - 60 * minutes
     os.utime("sheet.csv", (saved_s, saved_s))
@@ -114,8 +114,7 @@ def test_only_a_worksheet_of_the_same_sitting_is_trusted(term, minutes, points) 
     os.utime(name, (datetime(2026, 12, 9).timestamp(),) * 2)
     said = term.grade(name)
     assert term.points() == {"ada": points}
-    assert ("saved over an hour before the download" in said) == (not points)
-    assert ("a new worksheet would correct it" in said) == (minutes == 3)
+    assert ("saved before the download" in said) == (not points)
 
     worksheet(term, ada=4)
     term.grade()
@@ -125,22 +124,26 @@ def test_only_a_worksheet_of_the_same_sitting_is_trusted(term, minutes, points) 
 @pytest.mark.slow
 @pytest.mark.parametrize(("minute", "points"), [(0, None), (1, 100), (4, 100)])
 def test_an_upload_after_the_download_is_not_its_file(term, minute, points) -> None:
+    term.accept("attempt")
     term.write("course.toml", SETTINGS.replace("12-07", "12-07T23:59:00"))
     term.worksheet("sheet.csv", 11, {"ada": ("", datetime(2026, 12, 8, 0, minute))})
     name = download(term, "ada", 100, 8)
-    os.utime(name, (datetime(2026, 12, 8).timestamp(),) * 2)
+    os.utime(name, (datetime(2026, 12, 8, tzinfo=UTC).timestamp(),) * 2)
     if points:  # the download is on time
-        term.write("course.toml", SETTINGS.replace("12-07", "12-08T00:00:00"))
+        settings = SETTINGS.replace("12-07", "12-08T00:00:00")
+        term.write("course.toml", f'timezone = "UTC"\n{settings}')
     assert "grade a new download" in " ".join(term.grade(name).split())
     assert term.points() == {"ada": points}
 
 
 @pytest.mark.slow
 def test_a_copy_of_a_graded_zip_changes_no_grade(term: Term) -> None:
-    term.write("course.toml", SETTINGS.replace("12-07", "12-08T00:00:00"))
+    term.accept("attempt")
+    settings = SETTINGS.replace("12-07", "12-08T00:00:00")
+    term.write("course.toml", f'timezone = "UTC"\n{settings}')
     term.worksheet("sheet.csv", 11, {"ada": ("", datetime(2026, 12, 8, 0, 1))})
     name = download(term, "ada", 100, 8)
-    os.utime(name, (datetime(2026, 12, 8).timestamp(),) * 2)
+    os.utime(name, (datetime(2026, 12, 8, tzinfo=UTC).timestamp(),) * 2)
     term.grade(name)
     said = term.grade(shutil.copy(name, "copy.zip"))
     assert "grade a new download" in " ".join(said.split())
@@ -148,22 +151,23 @@ def test_a_copy_of_a_graded_zip_changes_no_grade(term: Term) -> None:
 
 
 @pytest.mark.parametrize("stated", ["2026-12-06T00:00", "2026-12-09T00:00"])
-def test_a_late_copy_is_noted_until_its_time_is_stated(term: Term, stated) -> None:
+def test_a_late_copy_withholds_until_its_time_is_stated(term: Term, stated) -> None:
     worksheet(term, ada=8)
     name = download(term, "ada", 100, 6)
     os.utime(name, (datetime(2026, 12, 9).timestamp(),) * 2)
-    assert f"{name} counts as downloaded at 2026-12-09 00:00" in term.grade(name)
+    assert "--downloaded TIME" in term.grade(name)
+    assert term.points() == {"ada": None}
 
     term.grade(name, "--downloaded", stated)
     said = " ".join(term.grade(name).split())
     is_copy = "12-06" in stated
-    assert "counts as downloaded" not in said
+    assert "--downloaded TIME" not in said
     assert ("grade a new download" in said) == is_copy
-    assert term.points() == {"ada": 100 if is_copy else 90}
+    assert term.points() == {"ada": None if is_copy else 90}
 
 
-@pytest.mark.parametrize(("copy_day", "points"), [(3, 100), (6, 80)])
-def test_a_copy_that_changes_the_order_is_noted(term, copy_day, points) -> None:
+@pytest.mark.parametrize(("copy_day", "points"), [(3, 100), (6, None)])
+def test_a_copy_that_changes_the_order_withholds(term, copy_day, points) -> None:
     draft = download(term, "ada", 50, 2)
     os.utime(draft, (datetime(2026, 12, copy_day).timestamp(),) * 2)
     worksheet(term, ada=9)  # the punctual file, uploaded again
@@ -171,7 +175,7 @@ def test_a_copy_that_changes_the_order_is_noted(term, copy_day, points) -> None:
 
     said = term.grade(draft, *later)
     assert term.points() == {"ada": points}
-    assert (f"{draft} counts as downloaded" in said) == (points < 100)
+    assert ("--downloaded TIME" in said) == (points is None)
 
     term.grade(draft, "--downloaded", "2026-12-02T00:00")
     assert term.points() == {"ada": 100}
@@ -198,6 +202,7 @@ def test_a_file_that_is_uploaded_again_asks_for_no_download(term: Term) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize(("day", "points"), [(6, 100), (8, None), (12, None)])
 def test_a_partners_file_date_is_only_a_bound(term: Term, day, points) -> None:
+    term.accept("attempt")
     term.write("course.toml", SETTINGS + PAIR)
     worksheet(term, ben=10)
     term.grade(download(term, "ada", 100, day), download(term, "ben", 100, 10))
@@ -307,6 +312,7 @@ def test_reports_a_partners_upload_that_no_download_has(term: Term) -> None:
 
 
 def test_zip_dates_ignore_the_computers_zone(course: Term) -> None:
+    course.accept("attempt")
     try:
         for zone, day in ("WEST+12", 1), ("EAST-14", 2):
             with pytest.MonkeyPatch.context() as patch:
@@ -321,12 +327,13 @@ def test_zip_dates_ignore_the_computers_zone(course: Term) -> None:
 
 @pytest.mark.parametrize("when", ["0001-01-01 00:00:00", "9999-12-31 23:59:59 Z"])
 def test_a_placeholder_date_gives_no_time(course: Term, when: str) -> None:
-    course.write("course.toml", f'{ROSTER}{DUE}timezone = "Europe/Berlin"\n')
+    course.accept("no-time")
+    course.write("course.toml", f'{ROSTER}{PENALTY}timezone = "Europe/Berlin"\n')
     text = f"submission_1:\n  :submitters:\n  - :sid: ada\n  :created_at: {when}\n"
     files = {f"submission_1/{SLUG}.ipynb": notebook(50)}
     course.grade(course.download("all.zip", files | {"submission_metadata.yml": text}))
     assert course.points() == {"ada": 50}
-    assert "no submission time, so counted as on time: ada" in course.read("report.txt")
+    assert f"ada.{SLUG}: the work has no submission time" in course.read("report.txt")
 
 
 @pytest.mark.parametrize(

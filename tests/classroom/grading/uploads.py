@@ -6,7 +6,8 @@ from tests.classroom.grading.terms import LABS, Term, notebook
 
 SLUG, NEXT = LABS[:2]
 ROSTER = 'roster = "r.csv"\n'
-DUE = f"late.percent_per_day = 10\nlabs.{SLUG}.due = 2026-11-05\n"
+PENALTY = f"late.percent_per_day = 10\nlabs.{SLUG}.due = 2026-11-05\n"
+DUE = f'timezone = "UTC"\n{PENALTY}'
 
 
 def upload(term: Term, name: str, points: int) -> str:

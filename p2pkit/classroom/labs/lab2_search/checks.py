@@ -782,7 +782,8 @@ def forwards_walker(subject: Subject, case: Case) -> Verdict:
     went_back = node  # or a node whose walker did
     for seed in seeds_of(case.seed, TRIALS):
         other = _walker(subject, case, seed)
-        onward = other.hear(2, Walk(TITLE, ORIGIN, 5))
+        # The asker is a neighbor like any other.
+        onward = other.hear(2, Walk(TITLE, other.neighbors[0], 5))
         names = {other.name_of(packet.to) for packet in onward}
         chosen |= names
         went_back = other if "neighbor 2" in names else went_back
@@ -804,7 +805,7 @@ def forwards_walker(subject: Subject, case: Case) -> Verdict:
                 len(chosen) == WALK_NEIGHBORS - 1 and "neighbor 2" not in chosen,
                 f"each of the {WALK_NEIGHBORS - 1} others at one time or another",
                 f"{', '.join(sorted(chosen)) or 'no neighbor'}",
-                "draw with `self.ctx.rng`, among the neighbors without the sender",
+                "draw with `self.ctx.rng`, among all neighbors but the sender",
             ),
         ),
         seen_in(

@@ -1,0 +1,154 @@
+"""The doubts about a grade that the ledger and the teacher's tables raise."""
+
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from functools import cached_property
+
+from msgspec import structs
+
+from p2pkit.classroom.grading.bindings import Bindings
+from p2pkit.classroom.grading.choosing import (
+    NEWEST_FILE,
+    SETTLE,
+    History,
+    is_uncontested,
+)
+from p2pkit.classroom.grading.doubts import Doubt, doubts_about
+from p2pkit.classroom.grading.gradebook import Grade
+from p2pkit.classroom.grading.grader import checks_digest
+from p2pkit.classroom.grading.ledger import Ledger
+from p2pkit.classroom.grading.notebooks import digest
+from p2pkit.classroom.grading.overrides import Override
+from p2pkit.classroom.lab_files.release import Course
+
+INTERRUPTED = "reading it was interrupted, so attempts may be missing; grade it again"
+
+
+class Questions:
+    """Finds the doubts about the grades of one choice of attempts."""
+
+    def __init__(self, bindings: Bindings, ledger: Ledger, course: Course) -> None:
+        self._bindings = bindings
+        self._chooser = bindings.chooser
+        self._ledger = ledger
+        self._course = course
+        self._checks: dict[str, str] = {}
+
+    def checks_of(self, slug: str) -> str:
+        """Return the digest of a lab's checks today."""
+        if slug not in self._checks:
+            self._checks[slug] = checks_digest(slug, self._course)
+        return self._checks[slug]
+
+    def on_overrides(self, grade: Grade) -> Iterator[Doubt]:
+        """Yield the doubts about rows that may not be meant for this work."""
+        for why in self._bindings.unconfirmed(grade):
+            yield Doubt(why, "overrides")
+
+    def on_work(self, grade: Grade, rows: Sequence[Override]) -> Iterator[Doubt]:
+        """Yield the doubts about a graded attempt; `rows` are its overrides."""
+        student, slug = grade.entry.key
+        history = self._chooser.histories[student, slug]
+        yield from self._on_result(grade, rows)
+        has_full_points = grade.result.earned >= grade.result.points
+        for why in history.doubts:
+            if why == f"{NEWEST_FILE}; {SETTLE}" and _was_overwritten(history):
+                continue
+            if not (has_full_points and is_uncontested(why)):
+                yield Doubt(why, "attempt")
+        yield from self._on_team(student, slug, history)
+        if twin := self.twins.get(student):
+            why = (
+                f"the ids {student} and {twin} differ only in leading zeros; if they "
+                "are one student's, correct the roster, or give the id in --names"
+            )
+            yield Doubt(why, "ids")
+        if self._lacks_attempts:
+            yield Doubt("the ledger may lack attempts; grade all downloads again")
+
+    @cached_property
+    def twins(self) -> dict[str, str]:
+        """By submitter's id that is on no roster, one with other leading zeros."""
+        roster = self._chooser.register.roster
+        enrolled = set(roster.ids if roster else ())
+        submitters = {student for student, _ in self._chooser.histories}
+        alike = defaultdict(set)
+        for student in enrolled | submitters:
+            alike[student.lstrip("0")].add(student)
+        return {
+            student: min(others)
+            for student in submitters - enrolled
+            if (others := alike[student.lstrip("0")] - {student})
+        }
+
+    @cached_property
+    def _lacks_attempts(self) -> bool:
+        remarks = set[str]().union(*self._ledger.index.remarks.values())
+        is_interrupted = any(remark.endswith(INTERRUPTED) for remark in remarks)
+        return is_interrupted or bool(self._ledger.orphans())
+
+    def _on_result(self, grade: Grade, rows: Sequence[Override]) -> Iterator[Doubt]:
+        record = grade.entry.record
+        slug = record.result.lab
+        if slug not in self._course.slugs:
+            return
+        by_hand = {row.check for row in rows if row.points is not None}
+        checks = tuple(
+            check for check in record.result.checks if check.id not in by_hand
+        )
+        automatic = structs.replace(record.result, checks=checks)
+        yield from doubts_about(automatic, self._course.lab(slug))
+        if record.checks not in ("", self.checks_of(slug)):
+            why = "the lab's checks have changed since; grade the download again"
+            yield Doubt(why, "changed-checks")
+
+    def _on_team(self, student: str, slug: str, history: History) -> Iterator[Doubt]:
+        chooser = self._chooser
+        settings = chooser.settings.lab(slug)
+        if slug in self._ledger.index.pairs:
+            stored = chooser.spelled(self._ledger.index.pairs[slug])
+            changed = stored ^ chooser.spelled(settings.pairs or ())
+            if any(student in pair for pair in changed):
+                why = (
+                    "the course's pairs have changed since the lab was first graded; "
+                    f"set this lab's pairs under [labs.{slug}]"
+                )
+                yield Doubt(why, "teams", "keep the pairs that it had")
+        is_group = history.counts and history.counts.is_group
+        if is_group and (why := self._about_groups(slug)):
+            yield Doubt(why, "teams")
+
+    def _about_groups(self, slug: str) -> str:
+        """Return why a lab's groups may be those of another lab; else nothing."""
+        register = self._chooser.register
+        settings = self._chooser.settings
+        if not register.has_groups(slug):
+            labs = {lab for _, lab in self._chooser.histories}
+            if len(labs) == 1 and not register.borrows_worksheet(slug):
+                return ""
+            return (
+                "the teams are the roster's groups from when it was first read, and "
+                "may belong to another lab; set this lab's gradebook to a table with "
+                "its groups"
+            )
+        tables = [settings.roster, *(lab.gradebook for lab in settings.labs.values())]
+        paths = [path.resolve() for path in tables if path]
+        path = settings.lab(slug).gradebook
+        if path and paths.count(path.resolve()) > 1:
+            return (
+                f"the teams are from {path}, which is also the roster or another "
+                "lab's gradebook, so an edit changes them; give this lab its own copy"
+            )
+        return ""
+
+
+def _was_overwritten(history: History) -> bool:
+    """Return whether the teacher saved the file that counts over all the others."""
+    counts = history.counts
+    if counts is None or counts.label.platform:
+        return False
+    if any(attempt.path != counts.path for attempt in history.attempts):
+        return False
+    return (
+        not counts.path.is_file() or digest(counts.path.read_bytes()) == counts.content
+    )

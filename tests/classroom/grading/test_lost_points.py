@@ -1,0 +1,122 @@
+"""Right answers keep their points in the sandbox, and doubted ones are withheld."""
+
+import json
+import sys
+import textwrap
+from pathlib import Path
+
+import nbformat
+import pytest
+
+from p2pkit.classroom.grading.loading import code_of_history, skipped_note
+from p2pkit.classroom.labs.lab import find
+from tests.classroom.own_lab import rows, run_here
+from tests.support.sandbox import needs_sandbox
+
+LABS = Path(__file__).parents[3] / "labs"
+LAB = "lab0_wire"
+NEWER = f"3.{sys.version_info.minor + 1}.0"
+GRAPH = "import networkx as nx\ngraph = nx.Graph()\nnx.add_path(graph, [0, 1])"
+
+
+def submit(folder, student, one, added="", version=NEWER, shown="", *, whole=False):
+    """Hand in a `tick` that adds `one`; without the slow exercises unless `whole`."""
+    book = nbformat.read(LABS / f"source/{LAB}/{LAB}.ipynb", 4)
+    book.metadata.language_info = {"name": "python"}
+    if version:
+        book.metadata.language_info["version"] = version
+    for cell in book.cells:
+        if cell.source.startswith("def tick"):
+            cell.source = f"def tick(own, heard=0):\n    return max(own, heard) + {one}"
+        elif cell.source.startswith("class Pinger"):
+            cell.source, start, rest = cell.source.partition("    async def ping")
+            later = textwrap.dedent(start + rest) + "\nPinger.ping = ping"
+            cell.source = f"{cell.source}\n{later}" if whole else ""
+    extra = nbformat.v4.new_code_cell(added)
+    extra.outputs = [nbformat.v4.new_output("display_data", {"text/plain": shown})]
+    book.cells.insert(3, extra)
+    (folder / "in" / student).mkdir(parents=True)
+    nbformat.write(book, folder / "in" / student / f"{LAB}.ipynb")
+
+
+def grade(folder, *words):
+    run_here(folder, "grade", "--course", str(LABS), *words)
+    return {row["student"]: row for row in rows(folder / "grades/grades.csv")}
+
+
+def tick_check():
+    return next(check for check in find(LAB) if "tick" in check.names)
+
+
+@pytest.mark.slow
+@needs_sandbox
+def test_lazy_imports_library_calls_and_assigned_methods_count(tmp_path):
+    one = 'round(2 * nx.pagerank(graph)[0]) * len("a".encode("cp1252"))'
+    submit(tmp_path, "ada", one, GRAPH, whole=True)
+
+    assert grade(tmp_path, "in")["ada"]["points"] == "100"
+
+
+@pytest.mark.slow
+@needs_sandbox
+def test_doubts_only_errors_that_another_python_could_cause(tmp_path):
+    check = tick_check()
+    passed = f"{check.id} {check.sentence}: {check.points:g} of {check.points:g} points"
+    submit(tmp_path, "wrong", "2")
+    submit(tmp_path, "divides", "1 // 0")
+    submit(tmp_path, "newer", "(1).new_method()")
+    submit(tmp_path, "syntax", "1 $ 1")
+    submit(tmp_path, "shown", "(1).new_method()", version="", shown=passed)
+    submit(tmp_path, "typo", "(1).new_method()", version="")
+
+    table = grade(tmp_path, "in")
+
+    withheld = {student for student, row in table.items() if not row["points"]}
+    assert withheld == {"newer", "syntax", "shown"}
+    assert not table["newer"][check.id]
+    (tmp_path / "course.toml").write_text(f'labs.{LAB}.accept = ["python"]')
+    assert grade(tmp_path)["newer"]["points"] == table["typo"]["points"]
+
+
+@pytest.mark.slow
+@needs_sandbox
+def test_a_course_without_a_secret_keeps_its_own_random_seeds(tmp_path, monkeypatch):
+    monkeypatch.delenv("P2PKIT_COURSE_SECRET", raising=False)
+    submit(tmp_path, "ada", "1")
+
+    def seeds(out):
+        run_here(
+            tmp_path, "grade", "in", "--course", str(LABS), "--fresh", "--out", out
+        )
+        (result,) = json.loads((tmp_path / out / "grades.json").read_text())
+        return [case["seed"] for check in result["checks"] for case in check["cases"]]
+
+    assert seeds("one") == seeds("one") != seeds("two")
+
+
+@pytest.mark.slow
+@needs_sandbox
+def test_an_override_shows_in_its_section_and_in_those_that_build_on_it(tmp_path):
+    submit(tmp_path, "ada", "1")
+    first = next(check for check in find(LAB) if "Pinger" in check.names)
+    lines = [f"ada,{LAB},{check.id},1" for check in (first, tick_check())]
+    (tmp_path / "o.csv").write_text("\n".join(["student,lab,check,points", *lines]))
+
+    grade(tmp_path, "in", "--overrides", "o.csv")
+
+    page = (tmp_path / f"grades/feedback/ada/{LAB}.html").read_text("utf-8")
+    section = page.partition(f'id="check-{tick_check().id}"')[2].partition("<h2")[0]
+    assert f"set this check to <b>1 of {tick_check().points:g} points" in section
+    assert "counts" not in section
+    assert f"builds on check {first.id}, which failed; the teacher" in page
+    assert f"check {first.id}, which earned nothing" not in page
+
+
+def test_a_check_names_a_skipped_statement_that_uses_the_answers_data():
+    history = ["steps = []", "list(map(steps.append, [1]))", "print(2)"]
+    history.append("def tick(own, heard=0): return len(steps)")
+
+    code, _ = code_of_history(history, find(LAB))
+
+    note = skipped_note(code, tick_check())
+    assert "did not run `list(map(steps.append, [1]))` (In [1]):" in note
