@@ -213,7 +213,7 @@ def test_the_routine_withholds_only_near_a_download(tmp_path: Path, seed: int) -
         is_near = False
         for at in course.times:
             course.save_worksheet(saved_s := at + course.rng.randint(30, 5 * MINUTE))
-            # The files from a server in a western zone make a download look like a copy.
+            # A server in a western zone makes a download look like a copy.
             since = at - 11 * MINUTE + min(0, course.server)
             is_near |= course.server < 0 and course.has_upload_dates
             is_near |= any(since < it.at <= saved_s for it in course.uploads)
