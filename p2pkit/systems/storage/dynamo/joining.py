@@ -5,6 +5,7 @@ same. A new node takes a place in the quorums at once, but has none of the earli
 writes, so its "no value" means nothing until the other members have passed them on.
 
 Source: G. DeCandia et al., "Dynamo", SOSP 2007, section 4.9.
+Simplified: a member that has lost its disk is not new, and counts at once.
 Read next: ``crdt/types.py``, where values merge without a client's help.
 """
 
@@ -18,17 +19,22 @@ from p2pkit.systems.storage.protocol.tasks import gather
 
 
 class Joining:
-    """The transfer of keys to a replica that has started without a disk."""
+    """The transfer of keys to a new replica."""
 
     def __init__(self, replica: Replica) -> None:
         self.replica = replica
         self.members = replica.members
         self.is_done = replica.config.read_only  # a guest stores nothing
+        self.is_resumed = False  # whether a crash interrupted an earlier transfer
         self._fetched = {self.members.me}  # members that have no more keys for us
 
     async def fetch_keys(self) -> None:
         """Ask each live member for its keys; call this again until `is_done`."""
         members = self.members
+        # Only an earlier incarnation's heartbeat can be ahead of this one's rounds.
+        if members.heartbeats[members.me] > members.round and not self.is_resumed:
+            self.is_done = True
+            return
         peers = [peer for peer in members.up if peer not in self._fetched]
         await gather(members.tasks, map(self._fetch_from, peers))
         missing = members.ring - self._fetched

@@ -193,6 +193,7 @@ class Dynamo(members.Member):
         """Load what `save` returned."""
         table, data, stamped = msgpack.decode(saved, type=SavedState)
         self.members.merge(table)
+        self._joining.is_resumed = True
         self._joining.is_done |= any(entry[0] == self.members.me for entry in table)
         for key, state in data.items():
             self.replica.store(key, state)
