@@ -37,6 +37,9 @@ GENERATED_ATTRIBUTES = (
 received: WeakSet[type] = WeakSet()
 """The classes that this process has received by value."""
 
+received_from_cells: WeakSet[type] = WeakSet()
+"""Those among them that no module holds, since a cell or a script defines them."""
+
 _tokens: WeakKeyDictionary[type, str] = WeakKeyDictionary()
 _classes: WeakValueDictionary[str, type] = WeakValueDictionary()
 _unfilled: WeakSet[type] = WeakSet()
@@ -190,5 +193,7 @@ def _fill_class(kind: Any, state: ReduceTuple) -> None:
             if name in attributes and _loading.hooks is not None:
                 _loading.hooks.append((kind, name, attributes.pop(name)))
         fill(kind, (attributes, {}))
+        if kind.__module__ == "__main__":
+            received_from_cells.add(kind)
         for name, values in members.items():
             vars(kind[name]).update(values)

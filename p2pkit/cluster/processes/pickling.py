@@ -132,7 +132,7 @@ def pack_for_parent(value: Any) -> bytes:
     """Pickle a value for the process that this one has received its code from."""
     if _is_plain(value):
         return pickle.dumps(value)
-    if not classes.received:
+    if not classes.received_from_cells:  # others go by name, which is faster
         # It fails for a lambda or a local class, which must go by value.
         with suppress(pickle.PicklingError, AttributeError, TypeError):
             return pickled(value)
