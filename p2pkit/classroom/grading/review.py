@@ -157,7 +157,7 @@ def blank_answers(cells: Sequence[Any], source: Any) -> tuple[str, ...]:
         name
         for name in sorted(names)
         if written_answer(cells, name, source)
-        in ("(empty)", written_answer(handout, name, source))
+        in ("(empty)", "YOUR ANSWER HERE", written_answer(handout, name, source))
     )
 
 

@@ -11,6 +11,7 @@ import pytest
 from p2pkit.classroom.grading.loading import code_of_history, skipped_note
 from p2pkit.classroom.labs.lab import find
 from tests.classroom.own_lab import rows, run_here
+from tests.classroom.ring_lab import write_ring_lab
 from tests.support.sandbox import needs_sandbox
 
 LABS = Path(__file__).parents[3] / "labs"
@@ -120,3 +121,30 @@ def test_a_check_names_a_skipped_statement_that_uses_the_answers_data():
 
     note = skipped_note(code, tick_check())
     assert "did not run `list(map(steps.append, [1]))` (In [1]):" in note
+
+
+@pytest.mark.slow
+@needs_sandbox
+def test_a_blank_written_answer_earns_nothing_without_a_decision(tmp_path):
+    slug = "lab91_ring"
+    write_ring_lab(tmp_path / "labs", slug)
+    path = tmp_path / f"labs/source/{slug}/{slug}.ipynb"
+    book = nbformat.read(path, 4)
+    mark = {"grade": True, "solution": True, "grade_id": "why", "points": 25}
+    mark |= {"locked": False, "task": False, "schema_version": 3}
+    answer = nbformat.v4.new_markdown_cell("It wraps.", metadata={"nbgrader": mark})
+    book.cells += [nbformat.v4.new_markdown_cell("Why?"), answer]
+    nbformat.write(book, path)
+    texts = {"stub": "YOUR ANSWER HERE", "empty": " ", "text": "No", "elsewhere": ""}
+    for student, text in texts.items():
+        answer.source = text
+        if student == "elsewhere":
+            book.cells.insert(1, nbformat.v4.new_markdown_cell("My answer: it wraps."))
+        (tmp_path / "in" / student).mkdir(parents=True)
+        nbformat.write(book, tmp_path / "in" / student / path.name)
+
+    run_here(tmp_path, "grade", "in")
+
+    table = rows(tmp_path / "grades/grades.csv")
+    points = {row["student"]: row["points"] for row in table}
+    assert points == {"stub": "100", "empty": "100", "text": "", "elsewhere": ""}
