@@ -53,7 +53,7 @@ def doubts_about(result: Result, lab: Lab) -> Iterator[Doubt]:
     def has_note(*starts: str) -> bool:
         return any(note.startswith(starts) for note in result.notes)
 
-    if has_note(NEWER_PYTHON, OTHER_PYTHON) and has_version_error(result):
+    if has_note(NEWER_PYTHON, OTHER_PYTHON) and version_error(result):
         yield Doubt(
             "the code raised an error that a newer Python than the grader's may not "
             "raise; grade the download on the students' Python with --fresh, as "
@@ -77,26 +77,25 @@ def doubts_about(result: Result, lab: Lab) -> Iterator[Doubt]:
         )
     if any(map(CHECK_FAILED.match, result.notes)):
         yield Doubt(
-            "a check itself raised an error, which the feedback page shows; correct "
+            "a check itself raised an error, which its page in review/ shows; correct "
             "the check and grade the download again",
             "check-error",
         )
 
 
-def has_version_error(result: Result) -> bool:
-    """Return whether a difference of Pythons could have cost some of the points."""
+def version_error(result: Result) -> str:
+    """Return an error that cost points, and that another Python may not raise."""
     verdicts = [case.verdict for check in _lost(result) for case in check.cases]
     if not verdicts:
-        return False
+        return ""
     stops = [verdict.stopped for verdict in verdicts if verdict.stopped]
     findings = [finding for verdict in verdicts for finding in verdict.findings]
     failures = [finding.measured for finding in findings if not finding.holds]
     problems = [cell.problem for cell in result.cells]
-    if any(map(VERSION_ERROR.search, [*stops, *failures, *problems])):
-        return True
-    # A cell that cannot be parsed defines nothing, so the checks that need it stop.
-    is_unparsed = any(" is not Python" in note for note in result.notes)
-    return is_unparsed and bool(stops)
+    errors = [*filter(VERSION_ERROR.search, [*stops, *failures, *problems])]
+    if stops:  # a cell that cannot be parsed defines nothing, so its checks stop
+        errors += [note for note in result.notes if " is not Python" in note]
+    return errors[0] if errors else ""
 
 
 def _lost(result: Result) -> list[CheckResult]:

@@ -26,7 +26,7 @@ PAUSE_FACTOR = 20
 
 OUTPUTS = (
     "feedback/*/{}.html", "journal/*.{}.json", "import/{}.csv",
-    "import/{}-feedback.zip", "review/{}.html", "review/{}.json",
+    "import/{}-feedback.zip", "review/{}.html", "review/{}.json", "review/*.{}.html",
 )  # fmt: skip
 """The files that are written for a lab, and removed when their grades are gone."""
 
@@ -40,6 +40,7 @@ class Outputs:
         self.path = folder.path
         self.roster = folder.register.roster
         self.removed: list[Path] = []  # outputs of earlier runs that no longer hold
+        self.excused: set[tuple[str, str]] = set()  # students and labs
         self._pages: dict[tuple[str, str], str] = {}
         self._written: set[Path] = set()
         self._columns: dict[str, str] = {}  # the lab in each of the platform's columns
@@ -84,6 +85,7 @@ class Outputs:
     def _write_term(self, grades: Sequence[Grade]) -> None:
         folder = self.folder
         chooser = self.folder.chooser
+        self.excused = {*self._excused(grades)}
         term = spreadsheets.term_table(
             grades,
             self.roster,
@@ -93,7 +95,7 @@ class Outputs:
             team_of=folder.team,
             unread=chooser.unread(),
             aliases=folder.aliases(),
-            excused={*self._excused(grades)},
+            excused=self.excused,
         )
         self._write("term.csv", spreadsheets.csv_of(term).encode())
         self._write("term.xlsx", spreadsheets.workbook_of(term))
@@ -110,11 +112,6 @@ class Outputs:
         self, slug: str, grades: Sequence[Grade], pages: dict[str, str]
     ) -> None:
         sheet = self.folder.register.sheets.get(slug, self.roster)
-        pages = pages | {
-            grade.result.student: withheld_html(grade.result)
-            for grade in grades
-            if grade.doubts
-        }
         data = exports.feedback_zip(grades, pages, sheet, self.report.information)
         self._write(f"import/{slug}-feedback.zip", data)
         if not (self.roster and sheet and sheet.headings):
@@ -165,6 +162,9 @@ class Outputs:
             record = grade.entry.record
             lab = self.folder.course.lab(slug)
             page = feedback_html(lab, grade.result, record.visible, grade)
+            if grade.doubts:  # only the teacher reads the doubted points
+                self._write(f"review/{student}.{slug}.html", page.encode())
+                page = withheld_html(grade.result)
             self._pages[key] = page
             self._write(f"feedback/{student}/{slug}.html", page.encode())
             if grade.entry.attempt:

@@ -17,7 +17,7 @@ from p2pkit.classroom.grading.doubts import Doubt, doubts_about
 from p2pkit.classroom.grading.gradebook import Grade
 from p2pkit.classroom.grading.grader import checks_digest
 from p2pkit.classroom.grading.ledger import Ledger
-from p2pkit.classroom.grading.notebooks import digest
+from p2pkit.classroom.grading.notebooks import Unreadable, content, digest, notebook
 from p2pkit.classroom.grading.overrides import Override
 from p2pkit.classroom.lab_files.release import Course
 
@@ -54,7 +54,10 @@ class Questions:
         for why in history.doubts:
             if why == f"{NEWEST_FILE}; {SETTLE}" and _was_overwritten(history):
                 continue
-            if not (has_full_points and is_uncontested(why)):
+            is_moot = is_uncontested(why) and (
+                has_full_points or self._are_same(history)
+            )
+            if not is_moot:
                 yield Doubt(why, "attempt")
         yield from self._on_team(student, slug, history)
         if twin := self.twins.get(student):
@@ -86,6 +89,23 @@ class Questions:
         remarks = set[str]().union(*self._ledger.index.remarks.values())
         is_interrupted = any(remark.endswith(INTERRUPTED) for remark in remarks)
         return is_interrupted or bool(self._ledger.orphans())
+
+    def _are_same(self, history: History) -> bool:
+        """Return whether a student has one submission, whose notebooks are copies."""
+        if len(history.attempts) != 1:
+            return False
+        texts = set()
+        for attempt in (*history.attempts, *history.spares):
+            path = self._ledger.file(attempt)
+            if path is None:
+                return False
+            try:
+                cells = notebook(content(path)).cells
+            except Unreadable:
+                return False
+            texts.add(tuple((cell.cell_type, cell.source.strip()) for cell in cells))
+        # Notebooks without cells say nothing about each other.
+        return len(texts) == 1 and all(texts)
 
     def _on_result(self, grade: Grade, rows: Sequence[Override]) -> Iterator[Doubt]:
         record = grade.entry.record

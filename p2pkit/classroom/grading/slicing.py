@@ -35,8 +35,14 @@ MUTATING_FUNCTIONS = frozenset({
 })  # fmt: skip
 """Library functions that modify their first argument."""
 
-DISPLAYING_PACKAGES = frozenset({"IPython", "matplotlib", "p2pkit", "seaborn"})
-"""Packages whose functions show their arguments; any other's may modify them."""
+READING_PACKAGES = frozenset({
+    "IPython", "json", "logging", "matplotlib", "os", "p2pkit", "pickle", "pprint",
+    "seaborn", "sys", "time", "warnings",
+})  # fmt: skip
+"""Packages whose functions only read their arguments; any other's may modify them."""
+
+OUTPUT_FUNCTIONS = ("draw", "dump", "save", "write")
+"""How the names begin of the functions that show or store their arguments."""
 
 FUNCTIONS = (ast.FunctionDef, ast.AsyncFunctionDef, ast.Lambda)
 IMPORTS = (ast.Import, ast.ImportFrom)
@@ -341,7 +347,7 @@ def _modified_by_library(call: ast.Call, modules: Mapping[str, str]) -> set[str]
     """Return what a library's function modifies if it is called for its effect."""
     (root,) = _root(call)
     function = call.func.attr if isinstance(call.func, ast.Attribute) else root
-    if modules[root] in DISPLAYING_PACKAGES or function.startswith("draw"):
+    if modules[root] in READING_PACKAGES or function.startswith(OUTPUT_FUNCTIONS):
         return set()
     arguments = [*call.args[:1], *(keyword.value for keyword in call.keywords)]
     objects = [argument for argument in arguments if not isinstance(argument, ast.Call)]

@@ -114,13 +114,18 @@ def test_an_override_shows_in_its_section_and_in_those_that_build_on_it(tmp_path
 
 
 def test_a_check_names_a_skipped_statement_that_uses_the_answers_data():
-    history = ["steps = []", "list(map(steps.append, [1]))", "print(2)"]
+    history = [
+        "import json; steps = []",
+        "list(map(steps.append, [1]))",
+        "json.dump(steps, f)",
+    ]
     history.append("def tick(own, heard=0): return len(steps)")
 
     code, _ = code_of_history(history, find(LAB))
 
     note = skipped_note(code, tick_check())
-    assert "did not run `list(map(steps.append, [1]))` (In [1]):" in note
+    assert "did not run `list(map(steps.append, [1]))` (In [1])" in note
+    assert not any("dump" in cell.source for cell in code.cells)
 
 
 @pytest.mark.slow

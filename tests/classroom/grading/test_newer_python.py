@@ -52,9 +52,11 @@ def test_withholds_lost_points_on_a_newer_python_until_they_are_settled(tmp_path
     heading, decision = report.partition("For information:")[0].strip().splitlines()
     assert heading == "Needs your decision:"
     assert decision.startswith(f"ada.{LAB}: the code raised an error that a newer")
+    assert "ImportError" in decision
     assert "--fresh, as docs/grading.md shows" in decision
     for student in VERSIONS:
-        page = (grades / "feedback" / student / f"{LAB}.html").read_text("utf-8")
+        folder = "review/ada." if student == "ada" else f"feedback/{student}/"
+        page = (grades / f"{folder}{LAB}.html").read_text("utf-8")
         assert ("newer Python" in page) == (student == "ada")
         assert (f"({NEXT}, not {OURS})" in page) == (student == "ada")
 

@@ -137,8 +137,7 @@ def test_copied_notebook_that_fails_the_personal_questions_is_withheld(
 
     assert bob["notes"][0].startswith(f"{WRONG_TICKET} (it names ada)")
     assert "withheld" in bob["refused"]
-    assert "the checks gave 90 points" in personal.page("bob")
-    assert WRONG_TICKET.replace("'", "&#x27;") in personal.page("bob")
+    assert "withheld until the teacher has reviewed it" in personal.page("bob")
     assert "bob.lab0_wire: the notebook was not released for" in personal.run.stderr
 
 

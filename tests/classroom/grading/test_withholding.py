@@ -1,6 +1,7 @@
 """A doubted grade is in no table, and an orderly class raises no doubt."""
 
 import csv
+import json
 import os
 import random
 import stat
@@ -121,6 +122,18 @@ def test_a_notebook_saved_over_another_counts_if_it_is_newer(course, date_s, poi
     assert course.points() == {"ada": points}
 
 
+def test_two_copies_of_one_notebook_need_no_decision(course):
+    book = json.loads(notebook(40))
+    cell = {"cell_type": "markdown", "id": "c", "metadata": {}, "source": "Mine"}
+    text = json.dumps(book | {"cells": [cell]})
+    course.write(f"in/ada/{SLUG}.ipynb", text)
+    course.write(f"in/ada/{SLUG} (1).ipynb", f"{text}\n")
+
+    course.grade("in")
+
+    assert course.points() == {"ada": 40}
+
+
 def test_ids_that_differ_in_leading_zeros_wait_for_the_roster(course):
     rows = "Identifier,Full name,ID number,Grade,Maximum grade,Last modified (grade)\n"
     course.write("s.csv", f"{rows}Participant 7,Ada L,0012,,100,-\n")
@@ -153,8 +166,8 @@ def test_blackboard_gets_the_unit_of_the_columns_display(course, display, cell):
 def test_an_excused_student_keeps_her_entry_in_canvas(course):
     rows = f"Student,ID,SIS Login ID,Section,{SLUG} (7)\nPoints Possible,,,,10\n"
     course.write("r.csv", f'{rows}"L, Ada",11,ada,A,EX\n"M, Ben",12,ben,A,\n')
-    course.write("course.toml", f'{ROSTER}column = "SIS Login ID"')
-    names = "lada_11_1_", "mben_12_2_"
+    course.write("course.toml", f'{ROSTER}{PENALTY}column = "SIS Login ID"')
+    names = "lada_LATE_11_1_", "mben_12_2_"
     files = {f"{name}{SLUG}.ipynb": notebook(30) for name in names}
     course.grade(course.download("a.zip", files))
 
