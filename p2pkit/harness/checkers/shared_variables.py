@@ -69,7 +69,11 @@ def _variables(protocol: type) -> Iterator[tuple[str, Any]]:
 def _is_library_object(value: Any, protocol: type) -> bool:
     """Return whether a value is one, such as a codec, that nodes share by design."""
     kind = type(value)
-    if kind is count or form_of(kind) not in ("object", "text", "opaque"):
+    if kind in (count, SimpleNamespace) or form_of(kind) not in (
+        "object",
+        "text",
+        "opaque",
+    ):
         return False
     return not _is_own(kind.__module__, protocol.__module__)
 
@@ -163,10 +167,10 @@ def changes(
             _SHARED.setdefault(protocol, set()).add(name)
     if changed := sorted(_SHARED.get(protocol, set()).difference(accepted)):
         detail = (
-            f"The variable {changed[0]} changed. All nodes share it without a message, "
-            "and it survives crashes: create it on self in __init__. If the test "
-            f"shares it on purpose, pass accept_shared={[*accepted, changed[0]]} to "
-            "the Trial."
+            f"The variable {changed[0]} changed. All nodes share a global, a class "
+            "attribute or a default argument without a message, and it survives "
+            "crashes: create the value inside __init__. If the test shares it on "
+            f"purpose, pass accept_shared={[*accepted, changed[0]]} to the Trial."
         )
         if changed[1:]:
             detail += f" These changed too: {', '.join(changed[1:])}."

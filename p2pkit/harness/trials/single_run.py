@@ -206,7 +206,7 @@ class Execution:
         notes = tuple(dict.fromkeys(caveats(record)))
         gaps = tuple(dict.fromkeys(find_gaps(record)))
         if self.mix is not None:  # a replay may be shrunk, and then lacks much
-            verdicts += map(gap_verdict, gaps)
+            verdicts += map(gap_verdict, (*gaps, *self._missed_aims(played)))
         exposure = coverage.exposure(record.struck, record.ends_s)
         return played._replace(
             verdicts=tuple(verdicts),
@@ -215,6 +215,11 @@ class Execution:
             timers=tuple(self._recording.timers) if self._recording else (),
             crash=self._recording.failure if self._recording else None,
         )
+
+    def _missed_aims(self, played: Played) -> Iterator[str]:
+        for name in coverage.aim_names(self.trial.aims):
+            if ("aims", name) not in played.reached:
+                yield f"the aim '{name}' never hit"
 
     # Run.
 

@@ -31,6 +31,7 @@ from p2pkit.core import Address, LocalProtocolError, Operation, P2PError, parse_
 from p2pkit.core._files import replace_file
 from p2pkit.net import Network
 from p2pkit.net.node import NetNode, stream_socket
+from p2pkit.systems._downloads import safe_name
 from p2pkit.systems.bittorrent.protocol import (
     BitTorrent,
     File,
@@ -119,6 +120,11 @@ def _files_to_share(path: Path) -> list[File]:
     hidden = sum(torrents.is_hidden(file) for file in found if file.path not in shared)
     if hidden:
         warn(f"hidden files, such as .env or those in .git, are not shared: {hidden:,}")
+    if listed := sum(map(torrents.is_hidden, files)):
+        warn(
+            f"hidden files are shared because {_torrent_path(path)} lists them: "
+            f"{listed:,}; delete it to leave them out"
+        )
     return files
 
 
@@ -291,7 +297,7 @@ class Downloader:
         self, metainfo: Metainfo, store: torrents.FileStore, node: NetNode
     ) -> int:
         """Download the missing pieces; return their total size in bytes."""
-        _report_renamed(metainfo.files, store.files)
+        _report_renamed(metainfo, store.files)
         _destination.adopt_old_part(metainfo, store)
         pieces = 0
         conflict = _destination.find_conflict(store)
@@ -373,12 +379,11 @@ class Downloader:
             self._ended.set()
 
 
-def _report_renamed(files: Sequence[File], local_files: Sequence[File]) -> None:
-    renamed = [
-        ("/".join(file.path), "/".join(local.path))
-        for file, local in zip(files, local_files, strict=True)
-        if file.path != local.path
-    ]
+def _report_renamed(metainfo: Metainfo, local_files: Sequence[File]) -> None:
+    names = [(metainfo.name, safe_name(metainfo.name))]
+    for file, local in zip(metainfo.files, local_files, strict=True):
+        names.append(("/".join(file.path), "/".join(local.path)))
+    renamed = [(name, local_name) for name, local_name in names if name != local_name]
     for name, local_name in renamed[: untrusted.MAX_WARNINGS]:
         warn(f"the name {name!r} is saved as {local_name!r}")
 

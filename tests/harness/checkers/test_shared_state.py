@@ -6,6 +6,7 @@ import re
 import sys
 from functools import cache
 from itertools import count
+from types import SimpleNamespace
 
 import pytest
 
@@ -44,6 +45,7 @@ class Rebinds(Local):
 STORE = {}
 LAST = None
 IDS = count()
+NAMESPACE = SimpleNamespace()
 LIMITS = {"value": 10**6}
 value = []  # a property's own; the nodes have an attribute of this name
 
@@ -61,6 +63,11 @@ class SharesGlobal(Local):
 class SharesThroughFunction(Local):
     def write(self, value):
         [remember(x) for x in [value]]
+
+
+class SharesNamespace(Local):
+    def write(self, value):
+        NAMESPACE.value = value
 
 
 class SharesCounter(Local):
@@ -105,6 +112,7 @@ def test_a_global_can_be_accepted():
         (SharesImported, "Log.entries"),
         (SharesGlobal, "STORE"),
         (SharesThroughFunction, "LAST"),
+        (SharesNamespace, "NAMESPACE"),
         (SharesCounter, "IDS"),
         (SharesDefault, "SharesDefault.write.seen"),
     ],

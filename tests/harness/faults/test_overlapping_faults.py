@@ -155,6 +155,13 @@ def test_a_failing_seed_does_not_hide_a_missed_aim_from_check_often():
         trial.check_often(0.5)
 
 
+def test_a_run_whose_aim_never_hit_is_false():
+    played = Trial(Cell, {"read": None}, [], plan=[Aim("kill", after=Unused)]).play(0)
+
+    assert not played
+    assert "never hit" in played.undecided[0].detail
+
+
 def test_a_step_after_the_end_is_not_counted_as_injected():
     plan = [Step(500.0, "wipe", (0,))]
 

@@ -127,6 +127,7 @@ def test_a_pass_names_its_caveat(options, said):
     [
         ({"claims": converges(lambda x: x.read() or None), "nodes": 2}, "only None"),
         ({"claims": converges(lambda x: x.read())}, "only one node"),
+        ({"claims": converges(lambda _: {}), "nodes": 2}, "only {}"),
         ({"claims": monotonic_reads(Register(0))}, "saw no write"),
     ],
 )

@@ -205,7 +205,19 @@ def test_hidden_files_are_shared_only_if_a_torrent_lists_them(tmp_path, capsys):
     (tmp_path / "notes.torrent").write_bytes(metainfo.torrent())
 
     assert _files_to_share(folder) == listed
-    assert "are not shared: 1" in capsys.readouterr().err
+    warnings = capsys.readouterr().err
+    assert "are not shared: 1" in warnings
+    assert "notes.torrent lists them: 1" in warnings
+
+
+def test_accepts_a_copy_under_the_published_names(p2pkit, share, into):
+    tree = {"notes": None, "notes/10:00.log": b"text"}
+    write(into, tree)
+
+    done = p2pkit("get", share(tree), "--into", str(into))
+
+    assert json.loads(done.stdout)["fetched"] == 0
+    assert read(into) == tree
 
 
 def test_refuses_a_second_download_to_one_name(p2pkit, share, into):

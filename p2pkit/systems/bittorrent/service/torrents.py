@@ -218,9 +218,19 @@ def open_store(metainfo: Metainfo, folder: Path) -> FileStore:
     files = _local_files(metainfo.files, folder)
     whole = folder / safe_name(metainfo.name)
     if os.path.lexists(whole):
-        return FileStore(files, whole)
+        pairs = zip(metainfo.files, files, strict=True)
+        return FileStore([_as_stored(whole, *pair) for pair in pairs], whole)
     name = f"{truncate_name(whole.name, 200)}.{metainfo.infohash.hex()}{PART_SUFFIX}"
     return FileStore(files, folder / name, is_part=True)
+
+
+def _as_stored(root: Path, file: File, local: File) -> File:
+    """Return `file` if a copy has it under its published name, and else `local`."""
+    if file == local or os.name == "nt":  # there such a name may lead elsewhere
+        return local
+    is_renamed = os.path.lexists(root.joinpath(*local.path)) and local.path != file.path
+    is_published = os.path.lexists(root.joinpath(*(file.link or file.path)))
+    return file if is_published and not is_renamed else local
 
 
 def _local_files(files: Sequence[File], folder: Path) -> list[File]:

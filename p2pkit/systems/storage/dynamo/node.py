@@ -60,7 +60,7 @@ class Dynamo(members.Member):
         self._joining = Joining(self.replica)
         self._transfer = done("transfer")
         self._handoff = done("handoff")
-        self._sync = done("sync")
+        self._sync: Operation[Any] = done("sync")
         self._syncs = 0
 
     def bootstrap(self, contacts: Sequence[Address]) -> Operation[None]:
