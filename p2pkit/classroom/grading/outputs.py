@@ -153,7 +153,8 @@ class Outputs:
             }
             for path in sorted(existing - self._written):
                 path.unlink()
-                self.removed.append(path)
+                if not path.match(f"review/*.{slug}.html"):  # its doubt is settled
+                    self.removed.append(path)
 
     def _page(self, grade: Grade) -> str:
         """Write a student's page, only once per run, because drawing is slow."""

@@ -35,11 +35,10 @@ MUTATING_FUNCTIONS = frozenset({
 })  # fmt: skip
 """Library functions that modify their first argument."""
 
-READING_PACKAGES = frozenset({
-    "IPython", "json", "logging", "matplotlib", "os", "p2pkit", "pickle", "pprint",
-    "seaborn", "sys", "time", "warnings",
+MODIFYING_PACKAGES = frozenset({
+    "bisect", "functools", "heapq", "networkx", "numpy", "operator", "pandas", "struct",
 })  # fmt: skip
-"""Packages whose functions only read their arguments; any other's may modify them."""
+"""The packages that graded code can use, and whose functions modify their arguments."""
 
 OUTPUT_FUNCTIONS = ("draw", "dump", "save", "write")
 """How the names begin of the functions that show or store their arguments."""
@@ -347,7 +346,7 @@ def _modified_by_library(call: ast.Call, modules: Mapping[str, str]) -> set[str]
     """Return what a library's function modifies if it is called for its effect."""
     (root,) = _root(call)
     function = call.func.attr if isinstance(call.func, ast.Attribute) else root
-    if modules[root] in READING_PACKAGES or function.startswith(OUTPUT_FUNCTIONS):
+    if modules[root] not in MODIFYING_PACKAGES or function.startswith(OUTPUT_FUNCTIONS):
         return set()
     arguments = [*call.args[:1], *(keyword.value for keyword in call.keywords)]
     objects = [argument for argument in arguments if not isinstance(argument, ast.Call)]
