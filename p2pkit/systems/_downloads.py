@@ -57,6 +57,11 @@ def _sanitized(name: str) -> str:
     return text.rstrip(". ") or "_"
 
 
+def describe_rename(name: str, local_name: str) -> str:
+    """Return the message that a file does not have its published name."""
+    return f"the name {name!r} is saved as {local_name!r}"
+
+
 def local_names(names: Iterable[str], folder: Path) -> dict[str, str]:
     """Map the names of one folder's entries to safe names that are distinct on disk.
 

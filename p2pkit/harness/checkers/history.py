@@ -323,9 +323,6 @@ def _not_copied(key: Any) -> Iterator[str]:
             yield from _not_copied(part)
 
 
-_EMPTY_KEYS = frozen([]), frozen({}), frozenset[Any]()
-
-
 def _lacks_return(function: Any) -> bool:
     """Return whether a function's code can return nothing but None."""
     code = getattr(getattr(function, "func", function), "__code__", None)
@@ -364,8 +361,9 @@ def converges(look: Callable[[Any], Any]) -> Claim:
             advice = "define inspect() to return that data, or compare other attributes"
             return Verdict(name, 0, 0, f"{first} has {missing}: {advice}.")
         if not others:
-            is_empty = values[first] is None or expected in _EMPTY_KEYS
-            only = repr(values[first]) if is_empty else "one node" * (len(values) == 1)
+            only = "one node" if len(values) == 1 else ""
+            if values[first] is None:
+                only = "None"
             evidence = {"gap": f"converges compared only {only}"} if only else {}
             return Verdict(name, len(values), len(values), "", evidence)
         detail = ", and ".join(

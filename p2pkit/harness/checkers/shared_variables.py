@@ -44,7 +44,8 @@ def snapshot(protocol: type) -> dict[str, str]:
     """Return the data in each shared variable, as text by name."""
     state: dict[str, str] = {}
     for name, value in _variables(protocol):
-        if not (callable(value) or _is_library_object(value, protocol)):
+        is_code = inspect.isclass(value) or inspect.isroutine(value)
+        if not (is_code or _is_library_object(value, protocol)):
             text = repr(dotted_attributes(SimpleNamespace(value=value)))
             state[name] = state.get(name, "") + text  # two modules may use one name
     return state

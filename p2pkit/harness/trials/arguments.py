@@ -82,7 +82,7 @@ def variable_names(given: Any) -> tuple[str, ...]:
     wanted = 'accept_shared must list names such as "CACHE" or "Validator._cache"'
     for name in names:
         require(
-            isinstance(name, str) and all(map(str.isidentifier, name.split("."))),
+            isinstance(name, str) and name.split() == [name],
             wanted,
             name,
         )

@@ -206,7 +206,7 @@ class Execution:
         notes = tuple(dict.fromkeys(caveats(record)))
         gaps = tuple(dict.fromkeys(find_gaps(record)))
         if self.mix is not None:  # a replay may be shrunk, and then lacks much
-            verdicts += map(gap_verdict, (*gaps, *self._missed_aims(played)))
+            verdicts += map(gap_verdict, (*gaps, *self._misses(record, played)))
         exposure = coverage.exposure(record.struck, record.ends_s)
         return played._replace(
             verdicts=tuple(verdicts),
@@ -216,7 +216,10 @@ class Execution:
             crash=self._recording.failure if self._recording else None,
         )
 
-    def _missed_aims(self, played: Played) -> Iterator[str]:
+    def _misses(self, record: RunRecord, played: Played) -> Iterator[str]:
+        """Yield the gaps that have their own check over all seeds."""
+        if any(x.evidence.get("keys_read") == {} for x in record.properties):
+            yield "no key was both written and read"
         for name in coverage.aim_names(self.trial.aims):
             if ("aims", name) not in played.reached:
                 yield f"the aim '{name}' never hit"

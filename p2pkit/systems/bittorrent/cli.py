@@ -31,7 +31,7 @@ from p2pkit.core import Address, LocalProtocolError, Operation, P2PError, parse_
 from p2pkit.core._files import replace_file
 from p2pkit.net import Network
 from p2pkit.net.node import NetNode, stream_socket
-from p2pkit.systems._downloads import safe_name
+from p2pkit.systems._downloads import describe_rename, safe_name
 from p2pkit.systems.bittorrent.protocol import (
     BitTorrent,
     File,
@@ -385,7 +385,9 @@ def _report_renamed(metainfo: Metainfo, local_files: Sequence[File]) -> None:
         names.append(("/".join(file.path), "/".join(local.path)))
     renamed = [(name, local_name) for name, local_name in names if name != local_name]
     for name, local_name in renamed[: untrusted.MAX_WARNINGS]:
-        warn(f"the name {name!r} is saved as {local_name!r}")
+        warn(describe_rename(name, local_name))
+    if more := renamed[untrusted.MAX_WARNINGS :]:
+        warn(f"{len(more):,} more files are renamed")
 
 
 def _unique_loopback(contacts: Sequence[Address]) -> Address:

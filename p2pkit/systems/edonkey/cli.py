@@ -16,7 +16,7 @@ from p2pkit.cli.node import NAME, NodePlan, Service, require_loopback, run_loop
 from p2pkit.core import Address, LocalProtocolError, Operation, P2PError, parse_address
 from p2pkit.net import Network
 from p2pkit.net.node import NetNode
-from p2pkit.systems._downloads import safe_name
+from p2pkit.systems._downloads import describe_rename, safe_name
 from p2pkit.systems.edonkey import protocol, service
 from p2pkit.systems.edonkey.protocol.files import File
 from p2pkit.systems.edonkey.protocol.messages import high_id
@@ -69,6 +69,8 @@ def run_get(
         high_id(address[0])  # refuses IPv6
         require_loopback(address, outside=outside)
     path = folder / safe_name(link.name)
+    if path.name != link.name:
+        warn(describe_rename(link.name, path.name))
     fetched = 0
     if not service.has_content(path, link):
         if not servers and not sources:

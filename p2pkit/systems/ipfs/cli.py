@@ -25,7 +25,7 @@ from p2pkit.cli.node import (
 from p2pkit.core import Address, Operation, Record
 from p2pkit.net import Network
 from p2pkit.net.node import NetNode
-from p2pkit.systems._downloads import lock_download, safe_name
+from p2pkit.systems._downloads import describe_rename, lock_download, safe_name
 from p2pkit.systems.ipfs.gateway import answer
 from p2pkit.systems.ipfs.protocol import BlockReceived, Blocks, Cid, Ipfs, import_car
 from p2pkit.systems.ipfs.protocol.cid import ContentError, parse_path
@@ -99,6 +99,8 @@ def run_get(
         require_loopback(contact.address, outside=outside)
     name = decode_name(encode_name(names[-1] if names else str(root)))
     path = folder / safe_name(name)
+    if path.name != name:
+        warn(describe_rename(name, path.name))
     if not names and has_cid(path, root):
         _report(root, path, 0)
         return

@@ -10,7 +10,7 @@ from typing import IO
 
 from p2pkit.core import LocalProtocolError
 from p2pkit.core.errors import os_errors_as
-from p2pkit.systems._downloads import local_names
+from p2pkit.systems._downloads import describe_rename, local_names
 from p2pkit.systems.ipfs.protocol import car
 from p2pkit.systems.ipfs.protocol.cid import Cid, ContentError
 from p2pkit.systems.ipfs.protocol.dag import Blocks, NotFound, StoreFull, measure
@@ -142,7 +142,7 @@ def _extract(
         children = entries(blocks, cid)
         for name, local in local_names(children, path).items():
             if local != name:
-                warn(f"the name {name[:60]!r} is saved as {local[:60]!r}")
+                warn(describe_rename(name, local))
             _extract(children[name], blocks, path / local, warn)
     elif node.kind is Kind.SYMLINK:
         path.symlink_to(os.fsdecode(node.data))

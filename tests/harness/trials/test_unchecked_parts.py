@@ -127,7 +127,6 @@ def test_a_pass_names_its_caveat(options, said):
     [
         ({"claims": converges(lambda x: x.read() or None), "nodes": 2}, "only None"),
         ({"claims": converges(lambda x: x.read())}, "only one node"),
-        ({"claims": converges(lambda _: {}), "nodes": 2}, "only {}"),
         ({"claims": monotonic_reads(Register(0))}, "saw no write"),
     ],
 )
@@ -137,6 +136,22 @@ def test_a_property_that_compared_nothing_is_inconclusive(options, said):
     assert blind.seeds(2, 1).outcome == blind.play(0).outcome == "inconclusive"
     assert said in blind.seeds(2, 1).reason
     assert not blind.play(0)
+
+
+def test_a_run_that_never_read_a_written_key_is_false():
+    class Store(Remembers):
+        def read(self, key):
+            return 0
+
+        def write(self, key, value):
+            pass
+
+    calls = {"read": lambda rng: rng.random(), "write": lambda rng: (rng.random(), 1)}
+    claim = linearizable(Register(0), key=lambda call: call.args[0])
+
+    [verdict] = trial(Store, calls=calls, claims=claim).play(0).undecided
+
+    assert "no key was both written and read" in verdict.detail
 
 
 def test_other_seeds_make_up_for_one_that_compared_nothing():
