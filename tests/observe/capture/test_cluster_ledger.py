@@ -10,6 +10,7 @@ import numpy as np
 import pytest
 
 from p2pkit import Cluster
+from p2pkit.cluster.processes.private import why_no_private_network
 from p2pkit.faults import Link
 from p2pkit.observe import views
 from p2pkit.observe.capture.wires import Wire
@@ -144,7 +145,12 @@ def test_byte_accounting_lists_injected_loss_and_duplication_separately(source):
 
 def test_streams_are_attributed_to_nodes_that_share_a_host(source):
     kind = PROTOCOLS["plumtree"]
-    with Cluster(kind, 6, 2, seed=7, addresses="shared", progress="none") as cluster:
+    options = {"seed": 7, "addresses": "shared", "progress": "none"}
+    if source == "ring":  # on the host, it could not tell other programs from nodes
+        if refused := why_no_private_network():
+            pytest.skip(f"needs a private network: {refused}")
+        options["network"] = "private"
+    with Cluster(kind, 6, 2, **options) as cluster:
         cluster.wait_ready()
         with cluster.capture(source=source) as packets:
             broadcast(cluster)

@@ -1,6 +1,4 @@
-"""A capture has the packets of nodes that arrive while it runs, or says that not."""
-
-from contextlib import nullcontext
+"""A capture has the packets of nodes that arrive while it runs."""
 
 import pytest
 
@@ -25,31 +23,32 @@ def turn_over(cluster):
 
 
 @pytest.mark.parametrize(
-    ("arrive", "source", "addresses", "has_gap"),
+    ("arrive", "source", "addresses"),
     [
-        (add, "ring", "shared", True),
-        (add, "ring", "own", False),
-        (add, "tap", "shared", False),
-        (turn_over, "ring", "shared", True),
-        large(turn_over, "ring", "own", False),
-        large(turn_over, "tap", "shared", False),
+        (add, "ring", "own"),
+        (add, "auto", "shared"),
+        (turn_over, "auto", "shared"),
+        large(turn_over, "ring", "own"),
     ],
 )
-def test_a_port_filter_reports_late_nodes(arrive, source, addresses, has_gap, caplog):
+def test_a_capture_accounts_for_late_nodes(arrive, source, addresses):
     if source == "ring":
         packet_socket().close()
-    refusal = pytest.raises(CaptureError, match='source="tap"')
-    with Cluster(
-        Kademlia, 3, 1, seed=7, addresses=addresses, network="host"
-    ) as cluster:
-        with (
-            refusal if has_gap else nullcontext(),
-            cluster.capture(source=source, strict=True),
-        ):
+    options = {"seed": 7, "addresses": addresses, "network": "host"}
+    with Cluster(Kademlia, 3, 1, **options) as cluster:
+        first = {node.name for node in cluster}
+        with cluster.capture(source=source, strict=True) as packets:
             arrive(cluster)
-        assert ("arrived after it began" in caplog.text) == has_gap
-        caplog.clear()
+            cluster.wait_ready()
 
-        with cluster.capture(source=source):
-            cluster.advance(0.01)
-        assert "arrived after it began" not in caplog.text
+    assert set(packets.messages().source) - first
+
+
+def test_a_kernel_capture_of_a_shared_address_is_refused():
+    packet_socket().close()
+    with (
+        Cluster(Kademlia, 3, 1, addresses="shared", network="host") as cluster,
+        pytest.raises(CaptureError, match='source="tap"'),
+        cluster.capture(source="ring"),
+    ):
+        pass

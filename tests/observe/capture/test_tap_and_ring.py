@@ -79,6 +79,8 @@ def both(request, tmp_path, monkeypatch):
     monkeypatch.setattr("p2pkit.cluster.packets.capture.Recording", small)
 
     def both(protocol, do, **options):
+        if (request.param, options.get("addresses")) == ("host", "shared"):
+            pytest.skip("on the host, a shared address has no kernel capture")
         inner, tap, outer = (tmp_path / f"{x}.pcapng" for x in ("in", "tap", "out"))
         options |= {"network": request.param, "seed": 7, "progress": "none"}
         with Cluster(protocol, 8, 2, **options) as cluster:

@@ -203,6 +203,7 @@ def test_reflection_amplifies_only_without_the_defense(mode, limit, low, high):
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("cluster", [m for m in MODES if m != "shared"], indirect=True)
 def test_a_kernel_capture_says_when_it_cannot_see_a_forgery(cluster, capsys):
     require_sniffing(cluster)
     with cluster.capture(source="ring") as recorded:
