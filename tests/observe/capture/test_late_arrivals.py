@@ -36,12 +36,15 @@ def test_a_capture_accounts_for_late_nodes(arrive, source, addresses):
         packet_socket().close()
     options = {"seed": 7, "addresses": addresses, "network": "host"}
     with Cluster(Kademlia, 3, 1, **options) as cluster:
-        first = {node.name for node in cluster}
+        first = set(cluster.addresses)
         with cluster.capture(source=source, strict=True) as packets:
             arrive(cluster)
             cluster.wait_ready()
 
-    assert set(packets.messages().source) - first
+    senders = {
+        (packet["IP"].src, packet.sport) for packet in packets if "UDP" in packet
+    }
+    assert senders - first
 
 
 def test_a_kernel_capture_of_a_shared_address_is_refused():
