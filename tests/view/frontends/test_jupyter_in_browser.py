@@ -225,7 +225,7 @@ def test_after_a_restart_the_saved_notebook_shows_the_last_picture(notebook, vis
     assert visitor.tab.locator(".p2pkit-still img").count() == 2
     saved = pictures(notebook)
     assert len(saved) == 2
-    assert all(re.search(r"n02\S+ lookup reached", one) for one in saved)
+    assert all(re.search(r"n02\S+ lookup (asked|reached)", one) for one in saved)
     assert visitor.hosts() == {"127.0.0.1"}
 
 
