@@ -246,7 +246,7 @@ def test_a_slow_page_follows_the_cluster_and_reports_a_silent_kernel(lab, browse
         notebook.run(3)
         visitor.evaluate(MISS_PINGS)  # the page's timer would take 8 s
         visitor.until("view => view.film.latest.nodes.size === 18")
-        assert not tab.is_visible(".p2p-notice")
+        tab.wait_for_selector(".p2p-notice", state="hidden")
 
         tab.evaluate(RESTART)
 
