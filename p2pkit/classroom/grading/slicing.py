@@ -12,6 +12,7 @@ References
 """
 
 import ast
+import builtins
 import symtable
 from bisect import bisect_left
 from collections import defaultdict
@@ -107,7 +108,8 @@ class Program:
         whole
             Cells that run in full anyway, so that all their statements count.
         overriding
-            Cells whose new definitions of `names` are ignored.
+            Cells whose definitions of `names` are ignored, except by the statements
+            that ran before another cell defined the name.
         """
         names = set(names)
         end = len(self.statements)
@@ -115,6 +117,12 @@ class Program:
         kept: set[int] = set()
         visited: set[tuple[str, int]] = set()
         late: set[str] = set()
+        defined_at = {
+            name: index
+            for index, statement in enumerate(self.statements)
+            if statement.cell not in overriding
+            for name in statement.binds & names
+        }
 
         def keep(index: int) -> None:
             if index not in kept:
@@ -135,7 +143,9 @@ class Program:
             for position in reversed(range(bisect_left(writers, before))):
                 statement = self.statements[writers[position]]
                 is_ignored = (
-                    statement.cell in overriding and name in statement.binds & names
+                    statement.cell in overriding
+                    and name in statement.binds & names
+                    and before > defined_at.get(name, -1)
                 )
                 if is_ignored or (within is not None and statement.cell not in within):
                     continue
@@ -399,11 +409,17 @@ def _aliased(node: ast.AST) -> Iterator[tuple[str, str]]:
 
 def _root(node: ast.AST) -> set[str]:
     """Return the name that an expression such as ``a.b[1].c()`` begins with, if any."""
+    is_called = False
     while isinstance(node, (ast.Attribute, ast.Subscript, ast.Call)):
+        is_called = isinstance(node, ast.Call)
         node = node.func if isinstance(node, ast.Call) else node.value
     if not isinstance(node, ast.Name):
         return set()
-    return {ANY if node.id == "globals" else node.id}
+    if node.id == "globals":
+        return {ANY}
+    if is_called and hasattr(builtins, node.id):  # `super().f()` modifies no `super`
+        return set()
+    return {node.id}
 
 
 def _names(node: ast.AST) -> set[str]:

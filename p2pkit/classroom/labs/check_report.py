@@ -60,7 +60,7 @@ class CheckReport:
         if verdict.stopped:
             yield f"  not examined: {verdict.stopped}"
         yield from (f"  {line}" for line in verdict.own_lines.splitlines())
-        for finding in verdict.findings:
+        for finding in _reported(verdict):
             yield f"  {OUTCOMES[_mark(finding)]}: {finding.claim}"
             yield from (f"       {name}: {text}" for name, text in _details(finding))
         if verdict.share < 1 and verdict.events:
@@ -136,7 +136,7 @@ def verdict_html(check: Check, verdict: Verdict, points: float) -> str:
         parts.append(f"<p>Not examined: {text_html(_with_period(verdict.stopped))}</p>")
     if verdict.own_lines:
         parts.append(_details_html("Your lines", verdict.own_lines.splitlines()))
-    parts += [_finding_html(finding) for finding in verdict.findings]
+    parts += [_finding_html(finding) for finding in _reported(verdict)]
     if verdict.share < 1 and verdict.events:
         title = f"What happened (seed {verdict.seed})"
         parts.append(_details_html(title, list(verdict.events)))
@@ -161,6 +161,16 @@ def picture_html(picture: Picture) -> str:
 
     image = svg_image(svg_of(picture), picture.title)
     return image.replace("<img ", f'<img style="max-width:{WIDTH};width:100%" ', 1)
+
+
+def _reported(verdict: Verdict) -> list[Finding]:
+    """Return the findings to show: beside a failure, only successes that earn points.
+
+    The others build on what has failed, and may hold only because nothing was tested.
+    """
+    if verdict.passed:
+        return list(verdict.findings)
+    return [x for x in verdict.findings if x.weight or not x.holds]
 
 
 def _is_blank(picture: Picture) -> bool:

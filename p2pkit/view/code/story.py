@@ -30,6 +30,9 @@ VALUE_CHARS = 72
 DIFFERING_CHARS = 240
 """The length of a value's text; the second where short ones would look the same."""
 
+MESSAGE_CHARS = 120
+"""The length of a message's text: room for an id, an address and a few counters."""
+
 
 class Narrator:
     """Puts the steps of one run into words, and into rows of its listing."""
@@ -96,7 +99,8 @@ class Narrator:
         node = self._name(step.node)
         kind, value, peer = step.cause
         if kind == "message":
-            return f"{node} receives {self._show(value)} from {self._name(peer)}"
+            message = self._show(value, MESSAGE_CHARS)
+            return f"{node} receives {message} from {self._name(peer)}"
         if kind == "timer" and value:
             return f"No reply in time: {value} raises RequestTimeout at {node}"
         if kind == "timer":
@@ -142,7 +146,8 @@ class Narrator:
 
         match kind:
             case "send":
-                return f"sends {show(value)} to {self._name(peer)}"
+                message = self._show(value, max(max_chars, MESSAGE_CHARS))
+                return f"sends {message} to {self._name(peer)}"
             case "timer":
                 return f"sets a timer for {show(value)} s"
             case "timeout":

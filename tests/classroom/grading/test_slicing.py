@@ -124,3 +124,11 @@ def test_ipython_syntax_keeps_the_code_that_it_runs(cell: str) -> None:
     exec(python_of(cell), names)
 
     assert names["x"] == 7
+
+
+def test_a_call_of_super_does_not_tie_a_class_to_the_experiments_with_another() -> None:
+    own = "class {}(Base):\n    def __init__(self):\n        super().__init__()"
+    experiment = "def demo():\n    Other()\ndemo()"
+    program = Program({1: own.format("Other"), 2: experiment, 3: own.format("Mine")})
+
+    assert program.cells_of(program.slice(["Mine"])) == [3]

@@ -13,8 +13,10 @@ from p2pkit.classroom.lab_files.verify import (
     apply_wrong_answer,
 )
 from p2pkit.classroom.labs import LabSession, find
+from p2pkit.classroom.labs.check_report import CheckReport
 from p2pkit.classroom.labs.evidence import seen_in, with_evidence
 from p2pkit.classroom.labs.lab0_wire import Config, Ping, wire
+from p2pkit.classroom.labs.lab2_search import who_was_asked
 from p2pkit.core import LabError
 from p2pkit.harness import Finding, LocalSubject, OneNode, Verdict
 from p2pkit.harness.scenarios.playback import Playback
@@ -213,3 +215,41 @@ def test_a_student_may_name_attributes_like_those_of_the_base_class() -> None:
     )
 
     assert lab._examine("2.2").passed
+
+
+def report_of(lab: LabSession, check_id: str) -> str:
+    return repr(CheckReport(lab._lab[check_id], lab._examine(check_id), 0.0))
+
+
+def test_a_wrong_hop_count_is_visible_in_the_replay_and_the_asker_is_named() -> None:
+    lab = edited("lab2_search", "flood", "Hit(query.text, hops)", "Hit(query.text, 0)")
+
+    steps = steps_of(lab.replay("1.3"))
+
+    cause, _, effects = next(step for step in steps if "Hit" in step[2])
+    assert "asker=the asker, ttl=4, hops=2) from neighbor 0" in cause
+    assert "hops=0) to the asker" in effects
+    assert "ttl=3, hops=3) to neighbor 1" in effects
+    assert "stranger" not in report_of(lab, "1.3")
+
+
+def test_a_ping_that_follows_its_pong_is_reported() -> None:
+    answered = "self.ctx.emit(Answered(number, tries))\n"
+    lab = edited("lab0_wire", "pinger", f"{answered}                return\n", answered)
+
+    assert "then: Ping(number=6" in report_of(lab, "2.2")
+
+
+def test_a_requirement_that_builds_on_a_failed_one_is_not_shown_as_met() -> None:
+    fields = "Pong(ping.number, self.clock)", "Pong(self.clock, ping.number)"
+
+    report = report_of(edited("lab0_wire", "pinger", *fields), "2.1")
+
+    assert "not met: a ping gets a pong" in report
+    assert "  met:" not in report
+
+
+def test_the_picture_of_a_full_flood_counts_all_but_the_asker() -> None:
+    run = edited("lab2_search", "flood", "ttl > 0", "ttl >= 1").run()
+
+    assert "51 of 51 others" in repr(who_was_asked(run))

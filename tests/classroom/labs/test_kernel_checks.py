@@ -158,3 +158,12 @@ def test_no_error_is_noted_for_a_statement_that_the_check_does_not_need(checked)
     report = checked("EXAMPLE = 3", f"{wrong}\nprint(tick(EXAMPLE))")
 
     assert (report.points, report.note) == (0, "")
+
+
+def test_no_error_is_noted_for_a_class_that_builds_on_an_earlier_version(checked):
+    steps = "STEPS = [2]"
+    wrong = TICK.replace("STEP", "STEPS[0]")
+
+    report = checked(steps, wrong, "STEPS.append(tick(1))", wrong)
+
+    assert (report.points, report.note) == (0, "")

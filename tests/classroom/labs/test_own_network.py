@@ -227,3 +227,14 @@ def test_closing_cells_do_not_run_in_the_grader(monkeypatch: Any) -> None:
     monkeypatch.setenv(NO_PICTURES, "1")
 
     assert not session.can_run("Pinger")
+
+
+def test_a_class_can_run_before_the_exercises_that_build_on_it() -> None:
+    notebook = COURSE.source("lab2_search")
+    for cell, handout in zip(notebook.cells, released(notebook).cells, strict=True):
+        if "class Flood(" not in cell.source:
+            cell.source = handout.source
+    session = LabSession(find("lab2_search"), names_of(notebook))
+
+    assert session.can_run("Flood")
+    assert not session.can_run("Flood", "Ring")

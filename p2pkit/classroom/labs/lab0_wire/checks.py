@@ -147,8 +147,9 @@ def retransmits(subject: Subject, case: Case) -> Verdict:
     other = _single_node(subject, case)
     other.ask("ping", 1, 6)
     other.wait(config.timeout_s * 1.5)
-    other.hear(1, wire.Pong(6, 9))
-    more = other.hear(1, wire.Pong(6, 9)) + other.wait(config.timeout_s * 10)
+    more = other.hear(1, wire.Pong(6, 9))
+    more += other.hear(1, wire.Pong(6, 9))  # a duplicate
+    more += other.wait(config.timeout_s * 10)
     advice = "report the pong once, and make no further try"
     match other.ctx.events:
         case [wire.Answered(number=6)] if not more:

@@ -93,6 +93,14 @@ _NO_HIT_HINT = (
 FORWARD_HINT = "send to every neighbor, and leave out the sender"
 
 
+class _Library(OneNode):
+    """A node under test, which gets the queries and walkers of a distant asker."""
+
+    def name_of(self, address: Address) -> str:
+        """Return the display name of an address."""
+        return "the asker" if address == ORIGIN else super().name_of(address)
+
+
 @check(
     "1.1", "Flood forwards a query to its other neighbors", points=6,
     kind="one peer", names=("Flood",),
@@ -342,7 +350,7 @@ def _check_several_askers(protocol: type[Any], case: Case, weight: float) -> Fin
 
 def _new_flood_node(subject: Subject, case: Case) -> OneNode:
     flood = subject.protocol("Flood", SPEC)
-    return OneNode(flood, _config(case), NEIGHBORS, case.seed)
+    return _Library(flood, _config(case), NEIGHBORS, case.seed)
 
 
 def _query(query_id: bytes = ID, ttl: int = 4, hops: int = 0) -> Query:
@@ -515,7 +523,7 @@ COST_BANDS = Bands(((1.05, 1.0), (1.5, 0.5), (2.5, 0.2)), floor=0.95)
 def expands_ring(subject: Subject, case: Case) -> Verdict:
     ring = subject.protocol("Ring", SPEC)
     config = _config(case)
-    node = OneNode(ring, config, RING_NEIGHBORS, case.seed)
+    node = _Library(ring, config, RING_NEIGHBORS, case.seed)
     rings, after = _unanswered_rings(node, config)
     ttls = [[packet.message.ttl for packet in sent[:1]] for sent in rings if sent]
     ids = [sent[0].message.id for sent in rings if sent]
@@ -569,7 +577,7 @@ def expands_ring(subject: Subject, case: Case) -> Verdict:
 
 def _check_late_hit(subject: Subject, case: Case) -> Finding:
     config = _config(case)
-    node = OneNode(subject.protocol("Ring", SPEC), config, RING_NEIGHBORS, case.seed)
+    node = _Library(subject.protocol("Ring", SPEC), config, RING_NEIGHBORS, case.seed)
     _start_search(node)
     node.wait(LATE_HIT_SHARE * config.patience_s)
     more = node.hear(0, Hit(TITLE, 1)) + wait_longer(node, 2 * config.patience_s)
@@ -706,7 +714,7 @@ def _check_later_rings(subject: Subject, case: Case) -> Finding:
         }
 
     def new_node() -> OneNode:
-        return OneNode(ring, config, RING_NEIGHBORS, case.seed)
+        return _Library(ring, config, RING_NEIGHBORS, case.seed)
 
     together = ttls_of(node := new_node(), _TITLES)
     alone = {text: ttls_of(new_node(), (text,))[text] for text in _TITLES}
@@ -725,7 +733,7 @@ def _check_later_rings(subject: Subject, case: Case) -> Finding:
 def _check_after_hit(subject: Subject, case: Case) -> Finding:
     ring = subject.protocol("Ring", SPEC)
     config = _config(case)
-    node = OneNode(ring, config, RING_NEIGHBORS, case.seed)
+    node = _Library(ring, config, RING_NEIGHBORS, case.seed)
     asked = _start_search(node)
     node.hear(0, Hit(TITLE, 1))
     more = node.wait(10 * config.patience_s)
@@ -787,7 +795,7 @@ def forwards_walker(subject: Subject, case: Case) -> Verdict:
         names = {other.name_of(packet.to) for packet in onward}
         chosen |= names
         went_back = other if "neighbor 2" in names else went_back
-    end = OneNode(subject.protocol("Walkers", SPEC), _config(case), 1, case.seed)
+    end = _Library(subject.protocol("Walkers", SPEC), _config(case), 1, case.seed)
     turned = end.hear(0, Walk(TITLE, ORIGIN, 5, 3))
     findings = (
         ask(
@@ -992,7 +1000,7 @@ def walker_message_cost(subject: Subject, case: Case) -> Verdict:
 def _walker(subject: Subject, case: Case, seed: int | None = None) -> OneNode:
     walkers = subject.protocol("Walkers", SPEC)
     number = case.seed if seed is None else seed
-    return OneNode(walkers, _config(case), WALK_NEIGHBORS, number)
+    return _Library(walkers, _config(case), WALK_NEIGHBORS, number)
 
 
 def _check_uniform_steps(subject: Subject, case: Case) -> Finding:

@@ -83,7 +83,8 @@ def visited(run: Run, asker: int) -> set[str]:
 def query_overlay(run: Run, asker: int, title: str) -> Overlay:
     """Return a picture of the nodes queried, each linked to its first sender."""
     first = {**run.journal.first_heard(Walk), **run.journal.first_heard(Query)}
+    first.pop(run.names[asker], None)  # a query or a walker may come back
     groups = {n: "asked" if n in first else "not asked" for n in run.names}
     groups[run.names[asker]] = "asker"
     links = tuple((entry.peer, name) for name, entry in first.items())
-    return Overlay(f"{title}: {len(first)} of {len(groups)}", groups, links)
+    return Overlay(f"{title}: {len(first)} of {len(groups) - 1} others", groups, links)

@@ -1,5 +1,6 @@
 """Messages, settings and the base class of the libraries of lab 2."""
 
+from functools import partial
 from typing import Annotated, Any
 
 from msgspec import Meta
@@ -13,6 +14,8 @@ from p2pkit.core import (
     Heard,
     Message,
     MsgpackCodec,
+    Operation,
+    Protocol,
     Rng,
     Settings,
     topologies,
@@ -60,6 +63,12 @@ class Found(Event, frozen=True):
     hops: int
 
 
+class Matched(Event, frozen=True):
+    """For pictures: this node has answered the search with this id."""
+
+    id: bytes
+
+
 class Config(Settings, frozen=True, kw_only=True):
     """Settings of a library."""
 
@@ -73,7 +82,12 @@ class Config(Settings, frozen=True, kw_only=True):
 
 
 class _SearchTracing(TracingContext):
-    """Reports where each query or walker starts, and where it arrives."""
+    """Reports where each query or walker starts, arrives, and is answered."""
+
+    def __init__(self, inner: Context) -> None:
+        super().__init__(inner)
+        self.latest = b""  # the id of the search that this node saw last
+        self.open_searches: dict[int, tuple[str, list[Hit]]] = {}  # title and hits
 
     def send(self, to: Address | Contact, message: Any) -> None:
         if (
@@ -82,16 +96,45 @@ class _SearchTracing(TracingContext):
             and not message.hops
         ):
             self._report(message, 0)
+        elif isinstance(message, Hit):
+            self.inner.emit(Matched(self.latest))
         self.inner.send(to, message)
 
     def on_receipt(self, message: Any) -> None:
         if isinstance(message, Query | Walk):
             self._report(message, message.hops + 1)
+            return
+        for text, hits in self.open_searches.values():
+            if text == message.text:
+                hits.append(message)
+
+    def search(self, node: Protocol, text: str, *args: Any, **options: Any) -> Any:
+        """Call the student's `search`, and return its hits as the lecture's does.
+
+        They are collected until that method ends, and at least for `Config.patience_s`.
+        """
+        start = partial(type(node).search, node, text, *args, **options)  # type: ignore[attr-defined]
+        if self.sender is not None or node._async_tasks.current is not None:
+            return start()  # the class calls it itself
+
+        async def search() -> Any:
+            hits: list[Hit] = []
+            self.open_searches[id(hits)] = text, hits
+            end_s = self.inner.now() + node.config.patience_s
+            try:
+                if isinstance(result := start(), Operation):
+                    result = await result
+                await Protocol.sleep(node, max(0.0, end_s - self.inner.now()))
+            finally:
+                del self.open_searches[id(hits)]
+            return hits if result is None else result
+
+        return node._async_tasks.start(search(), target=0)
 
     def _report(self, message: Query | Walk, hops: int) -> None:
         walkers_id = f"{message.asker} {message.text}".encode()
-        search = message.id if isinstance(message, Query) else walkers_id
-        self.inner.emit(Heard(search, self.sender, hops))
+        self.latest = message.id if isinstance(message, Query) else walkers_id
+        self.inner.emit(Heard(self.latest, self.sender, hops))
 
 
 class SearchProtocol(LabProtocol):
@@ -122,6 +165,8 @@ class SearchProtocol(LabProtocol):
         super().__init__(ctx, config)
         self.shelf: dict[str, bool] = {}
         self.hits: dict[str, int] = {}
+        if isinstance(self.ctx, _SearchTracing) and hasattr(type(self), "search"):
+            self.search = partial(self.ctx.search, self)
 
     def share(self, text: str) -> None:
         """Add a title to those that this node offers to searches."""
