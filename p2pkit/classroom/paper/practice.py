@@ -57,7 +57,7 @@ class Practice:
 
     def _live(self, *_: object) -> Any:
         widgets = load("ipywidgets", "notebook")
-        box = output.column("practice", [])
+        box = widgets.VBox()
 
         def show(problem: Problem, seed: int) -> None:
             fields = [widgets.Text(placeholder="your answer") for _ in problem.parts]
@@ -76,7 +76,7 @@ class Practice:
             box.children = [*rows, widgets.HBox([check_button, next_button]), below]
 
         show(self._problem, self._seed)
-        return box
+        return output.with_focus(output.column("practice", [box]))
 
 
 def _given_html(problem: Problem, seed: int) -> str:
@@ -93,5 +93,5 @@ def _verdict_html(problem: Problem, typed: list[str]) -> str:
         if not part.accepts(answer):
             mark = f"<b>wrong</b>: the answer is {escape(part.solution)}"
         verdicts.append(f"<p>Your answer, {escape(answer)}, is {mark}.</p>")
-    explained = "".join(verdicts) + problem.reasoning_html()
-    return f'<div style="line-height:1.5">{explained}</div>'
+    verdict = f'<div class="p2pkit-verdict">{"".join(verdicts)}</div>'
+    return f'<div style="line-height:1.5">{verdict}{problem.reasoning_html()}</div>'

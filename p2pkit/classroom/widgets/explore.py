@@ -73,7 +73,7 @@ class Explore:
             f"Explore {name}: {self._ranges(self.start)}",
             self.static_html,
             self.site_html,
-            lambda saved, keep: _LiveWidget(self, saved, keep).box,
+            lambda saved, keep: output.with_focus(_LiveWidget(self, saved, keep).box),
         )
 
     def values(self, position: Position) -> dict[str, Any]:

@@ -3,6 +3,36 @@
 // the next cell once the guess is made.
 
 const MAX_FRAMES = 120; // how long to wait for the sibling widgets to be drawn
+const CONTROLS = "button, .slider";
+
+// Jupyter holds the next cell in place, so a growing output would leave the window at the
+// top. Keep it in view until the reader acts; of an answer that is too tall, the verdict.
+function keepInView(box) {
+  const reading = new AbortController();
+  const scroll = () => {
+    if (reading.signal.aborted) return;
+    const verdict = box.querySelector(".p2pkit-verdict");
+    for (const part of [box, verdict?.parentElement, verdict]) {
+      part?.scrollIntoView({ block: "nearest" });
+    }
+  };
+  const observer = new ResizeObserver(() => requestAnimationFrame(scroll)); // after Jupyter
+  observer.observe(box);
+  const stop = () => {
+    observer.disconnect();
+    reading.abort();
+  };
+  for (const event of ["wheel", "pointerdown", "keydown"]) {
+    addEventListener(event, stop, { capture: true, passive: true, signal: reading.signal });
+  }
+}
+
+// Whether the reader still looks at the cell that she has run, unlike after Run All.
+function isAttended(cell) {
+  if (!cell?.matches(".jp-mod-active, :has(+ .jp-mod-active)")) return false;
+  const { top, bottom } = cell.getBoundingClientRect();
+  return bottom > 0 && top < innerHeight;
+}
 
 function takeKeyboard(box, field) {
   const cell = box.closest(".jp-Cell");
@@ -16,6 +46,7 @@ function takeKeyboard(box, field) {
   new MutationObserver((_, observer) => {
     if (!button.disabled) return;
     observer.disconnect();
+    keepInView(box);
     const now = document.activeElement;
     if (now === document.body || box.contains(now)) {
       (cell?.nextElementSibling ?? cell)?.focus({ preventScroll: true });
@@ -36,10 +67,12 @@ function keepKeys(box) {
 export default {
   render({ el }) {
     const wait = (frames) => {
-      const box = el.closest(".p2pkit-predict");
-      const field = box?.querySelector("input");
-      if (field && box.isConnected && box.querySelector("button")) {
-        if (field.disabled) return;
+      const box = el.closest(".p2pkit-predict, .p2pkit-explore, .p2pkit-practice");
+      if (box?.isConnected && box.querySelector(CONTROLS)) {
+        if (isAttended(box.closest(".jp-Cell"))) keepInView(box);
+        box.addEventListener("click", ({ target }) => target.closest(CONTROLS) && keepInView(box));
+        const field = box.querySelector(".p2pkit-predict input:enabled");
+        if (!field) return;
         keepKeys(box);
         takeKeyboard(box, field);
       } else if (frames < MAX_FRAMES) requestAnimationFrame(() => wait(frames + 1));

@@ -125,6 +125,17 @@ def column(kind: str, children: list[Any]) -> Any:
     return box.add_class(f"p2pkit-{kind}")
 
 
+def with_focus(box: Any) -> Any:
+    """Add to a `column` the script for keys and scrolling, and the styles of slides."""
+    assets = {
+        "_esm": Path(__file__).with_name("focus.js").read_text("utf-8"),
+        "_css": Path(__file__).with_name("deck.css").read_text("utf-8"),
+    }
+    focus = type("Focus", (load("anywidget").AnyWidget,), assets)
+    box.children += (focus(),)
+    return box
+
+
 def html_widget(html: str = "") -> Any:
     """Return an HTML widget styled like a Markdown cell."""
     return load("ipywidgets", "notebook").HTML(html).add_class("jp-RenderedHTMLCommon")

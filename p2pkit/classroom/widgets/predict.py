@@ -6,7 +6,6 @@ import re
 from collections.abc import Callable, Mapping, Sequence
 from html import escape
 from numbers import Real
-from pathlib import Path
 from typing import Any
 
 from p2pkit.classroom.widgets import output
@@ -15,6 +14,8 @@ from p2pkit.core.libraries import load
 _MARKS = ("right", "close", "wrong")
 _CLOSE_TOLERANCES = 3
 """A number is close within this many times the tolerance."""
+_UNIT_FACTOR = 7
+"""Two units differ by more than this factor; bits and bytes are the closest."""
 
 _REVEAL_JS = (
     "event.preventDefault();const g=this.elements.guess.value,d=this.dataset,"
@@ -88,23 +89,17 @@ class Predict:
         return f"Predict: {self.question}"
 
     def _ipython_display_(self) -> None:
-        output.display(repr(self), self.static_html, self.site_html, self._focused)
+        output.display(
+            repr(self),
+            self.static_html,
+            self.site_html,
+            lambda saved, keep: output.with_focus(self._widget(saved, keep)),
+        )
         _update_scores()  # this question may replace one that was answered
 
     def widget(self) -> Any:
         """Return the interactive ipywidgets version."""
         return self._widget(None, lambda *_: None)
-
-    def _focused(self, saved: Any, keep: output.Keep) -> Any:
-        """Return the widget with a script for the keyboard, and styles for slides."""
-        assets = {
-            "_esm": Path(__file__).with_name("focus.js").read_text("utf-8"),
-            "_css": Path(__file__).with_name("deck.css").read_text("utf-8"),
-        }
-        focus = type("Focus", (load("anywidget").AnyWidget,), assets)
-        box = self._widget(saved, keep)
-        box.children += (focus(),)
-        return box
 
     def _widget(self, saved: Any, keep: output.Keep) -> Any:
         widgets = load("ipywidgets", "notebook")
@@ -188,9 +183,10 @@ class Predict:
 
     def _answer_html(self, guess: str | None, mark: str = "") -> str:
         result = f"Result: <b>{escape(self.result)}</b>"
-        if guess is not None:
-            result = f"Your guess: <b>{guess}</b><br>{result}<br>That is <b>{mark}</b>."
-        return f"<p>{result}</p>{self._explanation}"
+        if guess is None:
+            return f"<p>{result}</p>{self._explanation}"
+        verdict = f"Your guess: <b>{guess}</b><br>{result}<br>That is <b>{mark}</b>."
+        return f'<p class="p2pkit-verdict">{verdict}</p>{self._explanation}'
 
     def _number(self, typed: str) -> float | None:
         """Return a guess's value, or None. A comma groups digits or marks decimals."""
@@ -246,21 +242,51 @@ def check_answer(answer: Any, expected: Any, *, tolerance: float = 0) -> None:
     """Print whether an exercise's `answer` is right, close or wrong; ``...`` is none.
 
     Numbers are marked as in `Predict`; other values must be equal, though text may
-    differ in case and in the spaces around it.
+    differ in case and in the spaces around it. An answer of another type, or one so far
+    off that it may be in another unit, gets a hint.
     """
+    print(_verdict(answer, expected, tolerance))  # noqa: T201
+
+
+def _verdict(answer: Any, expected: Any, tolerance: float) -> str:
     if answer is ...:
-        verdict = "No answer yet: replace the three dots in the cell above, and run it."
-    elif _is_number(expected) and not _is_number(answer):
-        verdict = f"The answer should be one number, not a {type(answer).__name__}."
-    else:
-        actual, wanted = (
-            value.strip().casefold() if isinstance(value, str) else value
-            for value in (answer, expected)
-        )
-        mark = _mark(actual, wanted, _limits(expected, tolerance))
-        shown = f"{answer:.10g}" if isinstance(answer, float) else answer
-        verdict = f"Your answer, {shown}, is {mark}."
-    print(verdict)  # noqa: T201
+        return "No answer yet: replace the three dots in the cell above, and run it."
+    other_type = f"The answer should be {_kind(expected)}, not {_kind(answer)}."
+    if _is_number(expected) and not _is_number(answer):
+        return other_type
+    actual, wanted = (
+        value.strip().casefold() if isinstance(value, str) else value
+        for value in (answer, expected)
+    )
+    mark = _mark(actual, wanted, _limits(expected, tolerance))
+    shown = f"{answer:.10g}" if isinstance(answer, float) else answer
+    if mark != "right" and _kind(answer) != _kind(expected):
+        return other_type
+    if mark != "right" and _is_number(expected) and answer and expected:
+        ratio = abs(answer / expected)
+        if ratio > _UNIT_FACTOR or ratio < 1 / _UNIT_FACTOR:
+            size = "large" if ratio > 1 else "small"
+            hint = "Is it in the unit that the exercise asks for?"
+            return f"Your answer, {shown}, is far too {size}. {hint}"
+    return f"Your answer, {shown}, is {mark}."
+
+
+def _kind(value: object, number: str = "one number") -> str:
+    """Return a value's type in words, such as "a set of bytes"."""
+    if _is_number(value):
+        return number
+    if isinstance(value, str):
+        return "text"
+    if isinstance(value, bytes):
+        return 'bytes (b"...")'
+    if value is None:
+        return "None"
+    name = type(value).__name__
+    kind = f"an {name}" if name[0] in "aeiouAEIOU" else f"a {name}"
+    if isinstance(value, tuple | list | set) and value:
+        items = sorted({_kind(item, "numbers") for item in value})
+        return f"{kind} of {' and '.join(items)}"
+    return kind
 
 
 def _limits(expected: Any, tolerance: float) -> tuple[float, float]:

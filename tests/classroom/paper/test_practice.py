@@ -26,7 +26,7 @@ def test_answers_may_be_typed_in_several_ways(part, right, wrong):
 
 
 def test_explains_after_the_answers_and_moves_on_to_another_problem():
-    box = Practice("flooding")._live()
+    box, _ = Practice("flooding")._live().children
     given, _, costs, _, missed, buttons, below = box.children
     check, following = buttons.children
     (counts, nodes), _ = by_hand.solve(f"<h2>1. A flood</h2>{given.value}")

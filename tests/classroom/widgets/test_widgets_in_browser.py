@@ -200,6 +200,31 @@ def test_a_reader_needs_only_the_keyboard(visitor, lab):
     notebook.wrote(3, "the next cell")
 
 
+@pytest.mark.timeout(300)
+def test_sliders_and_a_verdict_are_in_view_on_a_laptop(visitor, lab):
+    expect = pytest.importorskip("playwright.sync_api").expect
+    tab = visitor.tab
+    tab.set_viewport_size({"width": 1366, "height": 768})
+    tab.set_default_timeout(START_MS)
+    filler = "pass\n" * 40
+    tall = "Predict('How many?', 42, 'The end.', show='evidence\\n' * 60)"
+    lab.write("laptop.ipynb", CELLS[0], filler, CELLS[3], tall, filler)
+    notebook = Notebook(lab, tab, "laptop.ipynb").open()
+    notebook.run(0)
+    notebook.run(1)
+
+    tab.keyboard.press("ArrowDown")
+    tab.keyboard.press("Shift+Enter")
+    tab.get_by_alt_text("3 queried, k = 8").wait_for()
+    expect(tab.locator(".p2pkit-explore")).to_be_in_viewport(ratio=0.98)
+
+    tab.keyboard.press("Shift+Enter")
+    tab.locator(".p2pkit-predict input:focus").wait_for()
+    tab.keyboard.type("31\n")
+    tab.get_by_text("The end.").wait_for()
+    expect(tab.get_by_text("Your guess: 31")).to_be_in_viewport(ratio=0.98)
+
+
 @pytest.fixture(scope="module")
 def site():
     """The outputs of the same cells and of a larger Explore, made for a site."""
