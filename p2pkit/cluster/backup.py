@@ -19,9 +19,10 @@ import msgspec
 from p2pkit.cluster.control.run import ClusterRun
 from p2pkit.core import Address, ClusterError, P2PError, format_address
 from p2pkit.core._files import decode_text, replace_file
+from p2pkit.protocols.wording import counted
 
 if TYPE_CHECKING:
-    from p2pkit.protocols.recovery import RestoreCall
+    from p2pkit.protocols.recovery import Recovery, RestoreCall
 
 MANIFEST = "backup.json"
 VERSION = 1
@@ -207,6 +208,23 @@ def require_places(
         'which on sockets must be "shared"',
         mismatch,
     )
+
+
+def keys_of(recovery: Recovery, disks: Sequence[SavedState]) -> set[bytes]:
+    """Return the keys on some disks that must not meet another cluster's writes."""
+    rewrites = recovery([disk.data for disk in disks])
+    return {key for call in rewrites if not isinstance(call, str) for key in call.keys}
+
+
+def require_no_conflict(folder: Path, conflicts: set[bytes]) -> None:
+    """Raise `BackupError` if both a backup's cluster and this one wrote some keys."""
+    if conflicts:
+        reason = (
+            f"{folder} could undo writes in this cluster, which has written "
+            f"{counted(len(conflicts), 'key')} of the backup, and shares no clock "
+            "with it: restore it into a new cluster, before you write"
+        )
+        raise BackupError(reason)
 
 
 def replay(

@@ -15,12 +15,16 @@ class RestoreCall(NamedTuple):
 
     `read` is a method and its arguments that must not return None once all data is
     restored, for a store that accepts a value by evicting another.
+
+    `keys` are those whose value may replace that of another cluster, since only the
+    two clusters' unrelated clocks or counters would decide between them.
     """
 
     verb: str
     args: tuple[Any, ...]
     at_all: bool = False
     read: tuple[str, tuple[Any, ...]] | None = None
+    keys: frozenset[bytes] = frozenset()
 
 
 Recovery = Callable[[Sequence[bytes]], Iterator[RestoreCall | str]]

@@ -113,7 +113,7 @@ def _recover(disks: Sequence[bytes]) -> Iterator[RestoreCall]:
     nodes = (msgpack.decode(disk, type=SavedState) for disk in disks)
     items = sorted(item for node in nodes for held in node.items for item in held)
     for key, value in {key: value for key, _version, value in items}.items():
-        yield RestoreCall("put", (value, Id.from_bytes(key)))
+        yield RestoreCall("put", (value, Id.from_bytes(key)), keys=frozenset([key]))
 
 
 def _holds(node: Actor, _text: str, key: int) -> Script:

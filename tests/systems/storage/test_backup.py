@@ -170,3 +170,50 @@ def test_a_damaged_backup_is_refused_and_changes_nothing(
             cluster.restore(tmp_path)
 
         assert cluster[0].read(b"k") is None
+
+
+WRITES = {
+    "last writer": (Dynamo, {"merge": "last-writer"}, "put", "get", False),
+    "register": (Crdt, {}, "write", "read", False),
+    "set": (Crdt, {}, "add", "elements", False),
+    "ring": (Chord, {}, "put", "get", True),
+}
+
+
+@pytest.mark.parametrize("store", WRITES)
+def test_a_backup_that_could_undo_a_write_is_refused(tmp_path, store):
+    protocol, settings, write, read, is_key_last = WRITES[store]
+
+    def key(number):
+        return number if is_key_last else b"%d" % number
+
+    def put(cluster, number, value):
+        args = (value, key(number)) if is_key_last else (key(number), value)
+        cluster.call(0, write, args)
+        cluster.advance(2)
+
+    with settled_cluster(protocol, 3, 7, **settings) as old:
+        old.advance(100)  # its clock is ahead of the next cluster's
+        put(old, 1, b"a")
+        if store == "set":
+            old[0].remove(key(1), b"a")
+            old.advance(2)
+        saved = old.call(1, read, (key(1),))
+        old.backup(tmp_path)
+        old.restore(tmp_path)  # its own backup is no conflict
+
+    with settled_cluster(protocol, 3, 7, **settings) as new:
+        put(new, 1, b"a" if store == "set" else b"b")
+        written = new.call(1, read, (key(1),))
+
+        with pytest.raises(P2PError, match=r"could undo writes.*written 1 key"):
+            new.restore(tmp_path)
+
+        assert new.call(1, read, (key(1),)) == written != saved
+
+    with settled_cluster(protocol, 3, 7, **settings) as new:
+        put(new, 2, b"b")
+
+        new.restore(tmp_path)
+
+        assert new.call(1, read, (key(1),)) == saved

@@ -21,7 +21,8 @@ from p2pkit.protocols.anti_entropy.store import SavedState
 from p2pkit.protocols.recovery import RestoreCall
 from p2pkit.protocols.scripts import await_agreement, on_its_side, require_between
 from p2pkit.protocols.useful import of_class
-from p2pkit.systems.storage.crdt.node import Crdt
+from p2pkit.systems.storage.crdt.node import Crdt, decode
+from p2pkit.systems.storage.crdt.types import Assignment
 
 FRESH = "converged replica"
 STALE = "stale replica"
@@ -101,7 +102,12 @@ def _tables(node: Crdt) -> Iterator[PanelTable]:
 def _recover(disks: Sequence[bytes]) -> Iterator[RestoreCall]:
     tables = (msgpack.decode(disk, type=SavedState).held for disk in disks)
     entries = tuple(dict.fromkeys(entry for held in tables for entry in held))
-    yield RestoreCall("merge", (entries,), at_all=True)
+    keys = set()
+    for slot, version in entries:
+        name, delta = decode(version.value or b"")
+        # Other deltas collide only in one writer's slot, as with the same seed.
+        keys.add(name if isinstance(delta, Assignment) else slot)
+    yield RestoreCall("merge", (entries,), at_all=True, keys=frozenset(keys))
 
 
 DESCRIPTIONS = {

@@ -114,8 +114,9 @@ def _tables(node: Dynamo) -> Iterator[PanelTable]:
 
 def _recover(disks: Sequence[bytes]) -> Iterator[RestoreCall]:
     tables = (msgpack.decode(disk, type=SavedState)[1] for disk in disks)
-    for entry in dict.fromkeys(entry for data in tables for entry in data.items()):
-        yield RestoreCall("merge", entry)
+    for key, state in dict.fromkeys(entry for data in tables for entry in data.items()):
+        keys = [] if state.clock else [key]  # vector clocks keep both as siblings
+        yield RestoreCall("merge", (key, state), keys=frozenset(keys))
 
 
 DESCRIPTIONS = {
