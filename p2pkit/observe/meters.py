@@ -66,13 +66,15 @@ class AttackMeters:
     """A cluster's share of attackers in lookup results, and its read success rate.
 
     `is_on`: whether calls are measured. `attackers`: their ids. `status`: lines of text
-    that a scene shows with the meters, by label.
+    that a scene shows with the meters, by label. `secret`: a part of those lines that
+    no recording may contain.
     """
 
     def __init__(self) -> None:
         self.is_on = False
         self.attackers: set[int] = set()
         self.status: dict[str, str] = {}
+        self.secret = ""
         self.puts = Puts()
         self._reads: deque[str] = deque(maxlen=READ_WINDOW)
         self._found: deque[list[bool]] = deque(maxlen=LOOKUP_WINDOW)

@@ -159,3 +159,15 @@ def test_a_page_follows_her_node(guests, visitor, tmp_path):
         assert visitor.errors == []
         tab.goto(view.save(tmp_path / "mine.html").as_uri())
         visitor.wait_for("[data-kind=Tell]", "hidden too")
+
+
+@pytest.mark.parametrize("where", ["browser", "still"])
+def test_a_recording_of_the_room_lacks_its_code(room, guests, tmp_path, where):
+    view = watch(room, where=where, show=False)
+    guests[0].tell("hello")
+
+    page = view.save(tmp_path / "room.html").read_text(encoding="utf-8")
+    view.close()
+
+    assert f"{room.address}, code hidden" in page
+    assert room.code not in page

@@ -132,6 +132,7 @@ class Seating:
             }
             self._command("announce", roster)
             entry = "closed to newcomers" if self.is_locked else f"code {self.code}"
+            run.frame_builder.meters.secret = self.code
             run.frame_builder.set_status("Room", f"{self.address}, {entry}")
             run.frame_builder.set_status("Students", _list_latest([*self.former_names]))
 

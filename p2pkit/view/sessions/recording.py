@@ -33,7 +33,15 @@ _NOT_LIVE = {"flights": None, "ticker": None}
 
 def as_page(session: Session, *, autoplay: bool, guide: object = None) -> str:
     """Return a session's most recent frames as an HTML page; see `LiveView.save`."""
-    return page_of(hello_of(session, autoplay=autoplay, guide=guide))
+    hello = hello_of(session, autoplay=autoplay, guide=guide)
+    return _without_secret(page_of(hello), session)
+
+
+def _without_secret(text: str, session: Session) -> str:
+    """Hide a room's code, which would admit the reader of a page to the room."""
+    run = session.controller.run
+    secret = run.frame_builder.meters.secret if run else ""
+    return text.replace(secret, "hidden") if secret else text
 
 
 def hello_of(session: Session, *, autoplay: bool, guide: object) -> dict[str, Any]:
@@ -96,7 +104,7 @@ class Recorder:
         self.path = folder / f"{secrets.token_hex(6)}.html"
         self.session = session
         self._initial = session.hello(live=False) | _node_tables(session)
-        replace_file(self.path, page_of(self._initial).encode())
+        self._write(self._initial)
         session.subscribe(self)
         session.start()
         atexit.register(self.close)
@@ -132,4 +140,7 @@ class Recorder:
         elif len(frames) > 1:
             hello["settings"] = hello["settings"] | {"at_s": frames[0].at_s}
         hello |= _message_contents(self.session, frames)
-        replace_file(self.path, page_of(hello).encode())
+        self._write(hello)
+
+    def _write(self, hello: dict[str, Any]) -> None:
+        replace_file(self.path, _without_secret(page_of(hello), self.session).encode())
