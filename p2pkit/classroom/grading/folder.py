@@ -34,7 +34,7 @@ NO_FILE = "not graded yet: run p2pkit grade with its download"
 
 UNGRADED = NOT_RUN, NO_FILE
 
-STAND_UNTIL_REGRADED: tuple[Reason, ...] = ("attempt", "teams", "no-time")
+STAND_UNTIL_REGRADED: tuple[Reason, ...] = ("attempt", "draft", "teams", "no-time")
 """The choices with which releases before 2.0 gave a grade, which their ledgers keep."""
 
 

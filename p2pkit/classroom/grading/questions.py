@@ -59,6 +59,14 @@ class Questions:
             )
             if not is_moot:
                 yield Doubt(why, "attempt")
+        counts = history.counts
+        register = self._chooser.register
+        if counts and register.is_draft(counts.label, counts.students, slug):
+            why = (
+                "Moodle lists the work as a draft, which was not submitted; if it does "
+                'not count, mark it "ignore" under [attempts]'
+            )
+            yield Doubt(why, "draft")
         yield from self._on_team(student, slug, history)
         if twin := self.twins.get(student):
             why = (

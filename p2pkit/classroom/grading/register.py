@@ -47,6 +47,9 @@ STATUS = plain_words("status")
 NO_SUBMISSION = re.compile(r"No submission|Keine Abgabe")
 """How Moodle's status begins if nothing was submitted, or the work was removed."""
 
+DRAFT = re.compile(r"Draft|Entwurf")
+"""How it begins if the student has uploaded a file, but has not submitted it."""
+
 MOODLE_DROPS = str.maketrans("_", " ", "&<>\"`|':\\/")
 """How Moodle rewrites a name for a file."""
 
@@ -92,6 +95,7 @@ class Register:
         # Groups and Moodle's numbers hold for one assignment; "" is the roster's.
         self._groups: dict[str, dict[str, set[str]]] = defaultdict(dict)
         self._times: dict[tuple[str, str], str] = {}
+        self._drafts: set[tuple[str, str]] = set()
         if roster:
             for slug, table in {"": roster, **self.sheets}.items():
                 for student in table.students:
@@ -104,6 +108,8 @@ class Register:
                     is_absent = NO_SUBMISSION.match(table.cell(student, STATUS))
                     when = "-" if is_absent else table.cell(student, SUBMITTED)
                     self._times[slug, student.id] = when
+                    if DRAFT.match(table.cell(student, STATUS)):
+                        self._drafts.add((slug, student.id))
         self._kinds = {kind for kind, _ in self._index}
         self._listed = {key.rpartition("/")[2] for key in self.names} | {*self.names}
 
@@ -202,6 +208,12 @@ class Register:
         if times := cells - {"", "-"}:  # if they differ, one is another group's
             return times.pop() if len(times) == 1 else None
         return "" if "-" in cells else None
+
+    def is_draft(self, label: Label, students: Sequence[str], slug: str) -> bool:
+        """Return whether this lab's worksheet lists a Moodle submission as a draft."""
+        table = slug if slug in self.sheets else ""
+        is_marked = any((table, student) in self._drafts for student in students)
+        return is_marked and bool(self.time_of(label, students, slug))
 
     def worksheet(self, slug: str, labels: Iterable[Label]) -> Roster | None:
         """Return a lab's table, unless it may be another Moodle assignment's."""

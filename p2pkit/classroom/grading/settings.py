@@ -25,7 +25,7 @@ Pairs = tuple[Annotated[tuple[str, ...], Meta(min_length=2)], ...]
 
 Reason = Literal[
     "python", "secret", "edited-lab", "changed-checks", "check-error", "attempt",
-    "teams", "ids", "overrides", "no-time", "late-mark", "time", "extension",
+    "draft", "teams", "ids", "overrides", "no-time", "late-mark", "time", "extension",
 ]  # fmt: skip
 """The reasons to withhold a grade that a teacher can accept; see `doubts`."""
 

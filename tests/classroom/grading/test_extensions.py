@@ -106,3 +106,20 @@ def test_a_partners_extension_holds_for_the_pair(term):
     grade(term)
 
     assert term.points() == {"ada": 100, "ben": 100}
+
+
+@pytest.mark.parametrize(
+    "status", ["Draft (not submitted) - 2 days late", "Entwurf (nicht abgegeben)"]
+)
+def test_a_draft_is_withheld_until_drafts_are_accepted(term, status):
+    worksheet(term, status)
+
+    said = grade(term)
+
+    assert term.points() == {"ada": None}
+    assert "lists the work as a draft" in said
+
+    term.write("course.toml", f'{SETTINGS}accept = ["draft"]')
+    term.grade()
+
+    assert term.points() == {"ada": 80}
