@@ -14,6 +14,9 @@ from p2pkit.core.errors import RemoteProtocolError
 
 # Extras: optional dependencies, imported on demand.
 
+CAPTURES = "capture,view"
+"""The extras for reading packets: scapy dissects them, and pandas tabulates them."""
+
 
 def _quoted(argument: str) -> str:
     """Quote an argument for this system's shell, if it needs quotes."""

@@ -44,11 +44,16 @@ def pip_install(requirement, folder):
     return folder / "bin"
 
 
-def run_readme_example(programs, folder):
-    """Run the README's example in `folder`, and return what it prints."""
+def write_readme_examples(folder, count):
+    """Write the README's first examples to ``example.py``, as one program."""
     readme = (tree.ROOT / "README.md").read_text("utf-8")
-    example = re.search(r"```python\n(.*?)```", readme, re.S)[1]
-    (folder / "example.py").write_text(example, "utf-8")
+    examples = re.findall(r"```python\n(.*?)```", readme, re.S)
+    (folder / "example.py").write_text("".join(examples[:count]), "utf-8")
+
+
+def run_readme_example(programs, folder, count=1):
+    """Run the README's first examples in `folder`, and return what they print."""
+    write_readme_examples(folder, count)
     return run(programs / "python", "example.py", cwd=folder, BROWSER="true")
 
 

@@ -19,6 +19,7 @@ from tests.package.environments import (
     pip_install,
     run,
     run_readme_example,
+    write_readme_examples,
 )
 from tests.support.jupyterlab import is_listening
 from tests.support.solutions import files_in, leaks
@@ -56,6 +57,22 @@ def plain(uv, source, tmp_path_factory):
 
 def test_a_plain_install_runs_the_readmes_example(plain, tmp_path):
     assert "hello" in run_readme_example(plain, tmp_path)
+
+
+def test_one_error_names_all_extras_for_the_readmes_capture(plain, tmp_path):
+    write_readme_examples(tmp_path, 2)
+    environment = ENVIRONMENT | {"BROWSER": "true"}
+    command = [plain / "python", "example.py"]
+
+    done = subprocess.run(
+        command, cwd=tmp_path, env=environment, capture_output=True, text=True
+    )
+
+    assert done.stderr.endswith(" 'p2pkit[capture,view]'\n")
+
+
+def test_the_students_install_runs_the_readmes_capture(installed, tmp_path):
+    assert "The calls cost" in run_readme_example(installed, tmp_path, 2)
 
 
 def test_a_plain_install_serves_the_demo(plain, tmp_path):

@@ -19,7 +19,7 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from p2pkit.core import Address, format_address
-from p2pkit.core.libraries import load
+from p2pkit.core.libraries import CAPTURES, load
 from p2pkit.observe.capture.byte_slices import ByteSlices, joined
 from p2pkit.observe.capture.files import Ints, Mask, Records, chunks, ints
 from p2pkit.observe.capture.links import IPV4, IPV6, NOT_IP, UNKNOWN_LINK, read_links
@@ -301,7 +301,7 @@ def read_endpoints(headers: Headers) -> Endpoints:
         _endpoint_keys(headers, hosts, 12, 8, headers.source_port),
         _endpoint_keys(headers, hosts, 16, 24, headers.destination_port),
     ]
-    codes, unique_keys = load("pandas", "view").factorize(np.concatenate(numbers))
+    codes, unique_keys = load("pandas", CAPTURES).factorize(np.concatenate(numbers))
     wide = list(hosts)
     ends = [_decode_endpoint(number, wide) for number in unique_keys.tolist()]
     addresses = [address for address, _ in ends]
@@ -355,7 +355,7 @@ def host_of(text: str) -> str:
 
 def to_categorical(codes: Ints, values: Sequence[str]) -> Any:
     """Return a pandas Categorical of `values` indexed by `codes`, merging equals."""
-    pandas = load("pandas", "view")
+    pandas = load("pandas", CAPTURES)
     places, unique = pandas.factorize(np.asarray(values, dtype=object))
     return pandas.Categorical.from_codes(places[codes], categories=unique)
 

@@ -18,7 +18,7 @@ import msgspec
 import numpy as np
 
 from p2pkit.core import Counters, Tally
-from p2pkit.core.libraries import load
+from p2pkit.core.libraries import CAPTURES, load
 from p2pkit.observe.capture import headers as h
 from p2pkit.observe.capture.files import Ints, Mask
 from p2pkit.observe.capture.headers import host_of
@@ -92,7 +92,7 @@ class Ledger:
         """Return a table of the ledger lines, the wire total and unexplained bytes."""
         rows = [msgspec.structs.astuple(line) for line in self._rows()]
         columns = Line.__struct_fields__
-        frame: pd.DataFrame = load("pandas", "view").DataFrame(rows, columns=columns)
+        frame: pd.DataFrame = load("pandas", CAPTURES).DataFrame(rows, columns=columns)
         frame["share"] = frame["bytes"] / max(self.wire_bytes, 1)
         return frame
 
@@ -109,7 +109,7 @@ class Ledger:
             for kind, (sent, captured) in self.by_type.items()
         ]
         columns = ["type", "said", "said_bytes", "seen", "seen_bytes"]
-        frame: pd.DataFrame = load("pandas", "view").DataFrame(rows, columns=columns)
+        frame: pd.DataFrame = load("pandas", CAPTURES).DataFrame(rows, columns=columns)
         return frame
 
     def _rows(self) -> list[Line]:

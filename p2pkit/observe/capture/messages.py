@@ -14,7 +14,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from p2pkit.core import Codec
-from p2pkit.core.libraries import load
+from p2pkit.core.libraries import CAPTURES, load
 from p2pkit.observe.capture import headers as h
 from p2pkit.observe.capture.byte_slices import ByteSlices
 from p2pkit.observe.capture.files import Ints, Mask, ints, read_only
@@ -143,7 +143,7 @@ def messages_table(messages: Messages) -> pd.DataFrame:
         The packet in which it ends: a row of the table of packets.
     """
     reading = messages.reading
-    pandas = load("pandas", "view")
+    pandas = load("pandas", CAPTURES)
     kinds = reading.types
     answers = reading.answers
     of = np.where(messages.is_stream, -1, answers[messages.packet])
@@ -217,7 +217,7 @@ def streams_table(messages: Messages) -> pd.DataFrame:
         "began_s", "ended_s", "source", "destination", "opened", "closed", "messages",
         "there_bytes", "back_bytes", "again_bytes", "missing_bytes", "unread_bytes",
     )  # fmt: skip
-    frame: pd.DataFrame = load("pandas", "view").DataFrame(rows, columns=columns)
+    frame: pd.DataFrame = load("pandas", CAPTURES).DataFrame(rows, columns=columns)
     return frame
 
 

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 
 import numpy as np
 
-from p2pkit.core.libraries import load
+from p2pkit.core.libraries import CAPTURES, load
 from p2pkit.observe.capture import headers as h
 from p2pkit.observe.capture.byte_slices import ByteSlices
 from p2pkit.observe.capture.files import (
@@ -381,7 +381,7 @@ def table(reading: Reading) -> pd.DataFrame:
     columns["wire_bytes"] = records.wire.copy()
     columns["truncated"] = headers.is_truncated.copy()
     columns["offset"] = records.start.copy()
-    frame: pd.DataFrame = load("pandas", "view").DataFrame(columns, copy=False)
+    frame: pd.DataFrame = load("pandas", CAPTURES).DataFrame(columns, copy=False)
     return frame
 
 
@@ -391,6 +391,6 @@ def types_column(types: Types) -> Any:
     used = np.flatnonzero(count)
     places = np.full(len(types.names) + 1, -1, np.int64)
     places[used] = np.arange(len(used))
-    return load("pandas", "view").Categorical.from_codes(
+    return load("pandas", CAPTURES).Categorical.from_codes(
         places[types.codes], categories=[types.names[code] for code in used]
     )
