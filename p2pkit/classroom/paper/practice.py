@@ -61,7 +61,7 @@ class Practice:
 
         def show(problem: Problem, seed: int) -> None:
             fields = [widgets.Text(placeholder="your answer") for _ in problem.parts]
-            below = output.html_widget()
+            below = output.html_widget().add_class("p2pkit-answer")
 
             def check(_: object) -> None:
                 below.value = _verdict_html(problem, [field.value for field in fields])
@@ -93,5 +93,5 @@ def _verdict_html(problem: Problem, typed: list[str]) -> str:
         if not part.accepts(answer):
             mark = f"<b>wrong</b>: the answer is {escape(part.solution)}"
         verdicts.append(f"<p>Your answer, {escape(answer)}, is {mark}.</p>")
-    verdict = f'<div class="p2pkit-verdict">{"".join(verdicts)}</div>'
-    return f'<div style="line-height:1.5">{verdict}{problem.reasoning_html()}</div>'
+    explained = "".join(verdicts) + problem.reasoning_html()
+    return f'<div style="line-height:1.5">{explained}</div>'

@@ -6,14 +6,14 @@ const MAX_FRAMES = 120; // how long to wait for the sibling widgets to be drawn
 const CONTROLS = "button, .slider";
 
 // Jupyter holds the next cell in place, so a growing output would leave the window at the
-// top. Keep it in view until the reader acts; of an answer that is too tall, the verdict.
+// top. Keep it in view until the reader acts, and above all its answer.
 function keepInView(box) {
   const reading = new AbortController();
   const scroll = () => {
     if (reading.signal.aborted) return;
-    const verdict = box.querySelector(".p2pkit-verdict");
-    for (const part of [box, verdict?.parentElement, verdict]) {
-      part?.scrollIntoView({ block: "nearest" });
+    const height = box.closest(".jp-WindowedPanel-outer")?.clientHeight ?? innerHeight;
+    for (const part of [box, ...box.querySelectorAll(".p2pkit-answer:has(p)")]) {
+      part.scrollIntoView({ block: part.offsetHeight > height ? "start" : "nearest" });
     }
   };
   const observer = new ResizeObserver(() => requestAnimationFrame(scroll)); // after Jupyter

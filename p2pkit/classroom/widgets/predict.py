@@ -113,7 +113,7 @@ class Predict:
             field = widgets.Text(placeholder="your guess", layout={"width": "10em"})
             field.on_msg(lambda *_: button.click())  # its only message is Enter
             controls = [widgets.HBox([field, widgets.Label(self.unit), button])]
-        below = output.html_widget()
+        below = output.html_widget().add_class("p2pkit-answer")
 
         def reveal(_: object = None) -> None:
             guess = field.value if self.choices else self._number(field.value)
@@ -183,10 +183,9 @@ class Predict:
 
     def _answer_html(self, guess: str | None, mark: str = "") -> str:
         result = f"Result: <b>{escape(self.result)}</b>"
-        if guess is None:
-            return f"<p>{result}</p>{self._explanation}"
-        verdict = f"Your guess: <b>{guess}</b><br>{result}<br>That is <b>{mark}</b>."
-        return f'<p class="p2pkit-verdict">{verdict}</p>{self._explanation}'
+        if guess is not None:
+            result = f"Your guess: <b>{guess}</b><br>{result}<br>That is <b>{mark}</b>."
+        return f"<p>{result}</p>{self._explanation}"
 
     def _number(self, typed: str) -> float | None:
         """Return a guess's value, or None. A comma groups digits or marks decimals."""

@@ -133,7 +133,9 @@ function keepInSight(element) {
       cell = element.closest(".jp-Cell");
       if (cell) observer.observe(cell); // what it prints later moves the view too
     }
-    if (cell && isAttended(cell)) element.scrollIntoView({ block: "nearest" });
+    if (!cell || !isAttended(cell)) return;
+    const isTall = element.offsetHeight > cell.closest(".jp-WindowedPanel-outer")?.clientHeight;
+    element.scrollIntoView({ block: isTall ? "start" : "nearest" });
   };
   const { ResizeObserver, requestAnimationFrame } = globalThis;
   const observer = new ResizeObserver(() => requestAnimationFrame(reveal)); // after Jupyter's own scrolling
