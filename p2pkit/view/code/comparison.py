@@ -222,7 +222,10 @@ def _note_end(
     sent = _messages(cluster)
     side.messages = sent.total()
     counts = [f"{count:,} {kind}" for kind, count in sorted((sent - before).items())]
-    side.findings["messages"] = Finding(", ".join(counts) or "none")
+    text = ", ".join(counts) or "none"
+    if before:
+        text = f"{before.total():,} while joining, then {text}"
+    side.findings["messages"] = Finding(text)
     for follower in dict.fromkeys(filter(None, followed)):
         side.operations[followed.index(follower)] = draw_operation(cluster, follower)
 

@@ -69,7 +69,7 @@ def merged_looks(steps: Iterable[Mapping[str, Any]]) -> dict[str, Any]:
 
 
 class DrawnOperation(NamedTuple):
-    """A call's story, the time until its result, and its route as SVG if it has one."""
+    """A call's story, the time until its result or its rumor's end, and its SVG."""
 
     story: Story
     took_s: float
@@ -85,4 +85,5 @@ def draw_operation(cluster: Cluster, follower: Follower) -> DrawnOperation:
         bits = getattr(cluster.config, "id_bits", 160)
         hints = [describe(cluster.protocol_class).layout]
         route = narrow_route(story, ids, bits, follower.operation.alive, hints)
-    return DrawnOperation(story, round(story.took_s or 0.0, 3), route)
+    took_s = max(story.took_s or 0.0, story.spread_s or 0.0)
+    return DrawnOperation(story, round(took_s, 3), route)

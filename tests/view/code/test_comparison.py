@@ -1,6 +1,7 @@
 """``watch(Edited, original=Original)``: the first difference, and both outcomes."""
 
 import inspect
+import re
 import threading
 
 import pytest
@@ -78,6 +79,30 @@ def test_runs_with_the_edited_default_of_a_setting():
 
     assert text.startswith("The runs first differ")
     assert "- k = 2\n+ k = 1" in text
+
+
+def test_the_cost_of_a_rumor_has_the_time_that_it_took_to_spread():
+    kind = edited(inspect.getsource(rumor), "k: int = 2", "k: int = 1").Rumor
+
+    with small(rumor.Rumor, 8) as cluster:
+        cluster[0].publish(b"news")
+        cluster.advance(5)
+        answer = code_view(kind, original=cluster)._code.story["answer"]
+
+    for panel in answer["panels"]:
+        took = panel["cost"].rpartition(", ")[2].replace("\N{NO-BREAK SPACE}", " ")
+        assert f"took {took} to spread" in panel["sentence"]
+
+
+def test_the_row_of_messages_adds_up_to_the_whole_run():
+    with small(Flooding) as cluster:
+        cluster[0].search("x", ttl=3)
+        sent = sum(tally.messages for tally in cluster.counters.sent.values())
+        view = code_view(edited_flooding(DROPS, "if False:"), original=cluster)
+
+    row = re.search(r"(?m)^messages: (.*) \|", repr(view))[1]
+    assert "while joining" in row
+    assert sum(map(int, re.findall(r"\d+", row))) == sent
 
 
 def test_says_that_a_call_overrides_an_edited_default():
