@@ -293,11 +293,11 @@ def one_run(
     Returns
     -------
     list of dict
-        One row per lookup: `took_ms`, `hops`, `asked` (peers queried), `failed`
-        (those that never replied), `sent`, and `exact` (whether it returned exactly
-        the k closest live nodes). `sent` counts the lookup requests that the node
-        sent during the lookup: one per queried peer, retransmissions, and the few
-        that its routing table maintenance may have needed.
+        One row per lookup: `took_ms`, `hops` (of the route to the closest peer),
+        `asked` (peers queried), `failed` (those that never replied), `sent`, and
+        `exact` (whether it returned exactly the k closest live nodes). `sent` counts
+        the lookup requests that the node sent during the lookup: one per queried peer,
+        retransmissions, and the few that its routing table maintenance may have needed.
     """
     rng = seeded(seed, "experiment")
     with Cluster(

@@ -875,7 +875,7 @@ def hop_lines(graph: Overlay, hops: Sequence[Hop]) -> tuple[Line, ...]:
         title = _hop_title(hop)
         is_lost = not hop.ok
         line = Line(*ends, color, width, is_lost, hop.number, title, at_s=hop.at_s)
-        lines.append(line)
+        lines.append(line._replace(label=str(hop.depth)) if hop.depth else line)
     return tuple(lines)
 
 

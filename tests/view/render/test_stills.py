@@ -38,6 +38,13 @@ def test_path_starts_at_the_initiator_and_is_colored_by_role(overlay, lookup):
 
 
 @pytest.mark.parametrize("layout", [None, "circle"])
+def test_the_numbers_on_a_path_count_hops(overlay, lookup, layout):
+    first, _, second = still(overlay, lookup, layout).picture.path
+
+    assert (first.label, second.label) == ("1", "2")
+
+
+@pytest.mark.parametrize("layout", [None, "circle"])
 def test_the_legend_explains_the_path_and_the_key(overlay, lookup, layout):
     svg = still(overlay, lookup, layout).svg()
 
