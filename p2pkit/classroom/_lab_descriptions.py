@@ -18,6 +18,7 @@ from p2pkit.core.description import (
     Drawing,
     Look,
     Narration,
+    Overview,
     PanelTable,
     Script,
     State,
@@ -29,6 +30,8 @@ from p2pkit.textbook.guides import sentences
 from p2pkit.textbook.guides.sentences import NameOf
 from p2pkit.textbook.guides.wording import listed
 from p2pkit.textbook.kademlia import hash_of
+
+_BASE_CLASSES = "p2pkit.classroom.labs"
 
 
 def _narrate(source: str, target: str, message: Any, name_of: NameOf) -> str:
@@ -61,7 +64,28 @@ def publish(node: Actor, text: str = "storm") -> Script:
     yield node.publish(text.encode())
 
 
-PINGS = Description(actions=(ping,), layout="circle", state=State(badge="clock"))
+_PING_ENDS = {"Answered": "got a reply", "GaveUp": "gave up"}
+
+
+def _draw_pings(overview: Overview) -> dict[str, Look]:
+    """Return looks with the way in which each node's latest ping has ended."""
+    looks = dict(overview.looks)
+    for record in overview.records:
+        end = _PING_ENDS.get(type(record.event).__name__)
+        if end and record.node in looks:
+            looks[record.node] = looks[record.node]._replace(color=end)
+    return looks
+
+
+PINGS = Description(
+    actions=(ping,),
+    layout="circle",
+    drawing=Drawing(
+        lambda node: Look(badge=f"clock {node.clock}"),
+        colors={"got a reply": "blue", "gave up": "orange"},
+        combine=_draw_pings,
+    ),
+)
 
 GOSSIP = Description(
     actions=(publish,),
@@ -75,6 +99,7 @@ GOSSIP = Description(
     colors=("Tell", "Known", "Digest", "Want"),
     useful=of_class("Tell"),
     _narration=Narration(sentences.rumor),
+    _maintenance=(_BASE_CLASSES, "begin", "spread"),
 )
 
 SEARCH = Description(
@@ -145,6 +170,7 @@ CHORD = Description(
     ),
     useful=of_class("Found", "Store"),
     _narration=Narration(_narrate, requests=("Find",)),
+    _maintenance=(_BASE_CLASSES, "stabilize_once", "fix_fingers"),
 )
 
 
@@ -179,6 +205,7 @@ KADEMLIA = Description(
     state=_BUCKETS,
     useful=of_class("Value", "Store"),
     _narration=Narration(_narrate, requests=("FindNode", "FindValue", "Store")),
+    _maintenance=(_BASE_CLASSES, "make_room"),
 )
 
 KEEPERS = replace(

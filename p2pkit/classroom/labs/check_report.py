@@ -104,7 +104,7 @@ class NotebookPicture:
 
     def __repr__(self) -> str:
         if _is_blank(self.picture):
-            return f"Nothing to show yet: {self.picture.title}."
+            return f"Nothing to show yet: {self.picture.title.partition(':')[0]}."
         return f"<{self.picture.title}>"
 
     def _repr_html_(self) -> str:

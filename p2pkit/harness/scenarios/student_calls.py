@@ -143,9 +143,7 @@ def student_error(error: BaseException, where: str) -> StudentError:
         CALL_MONITOR.ended = message, lines
         return NeverEnds(*CALL_MONITOR.ended)
     if isinstance(error, NotImplementedError):
-        if "." in where and (frames := traceback.extract_tb(error.__traceback__)):
-            where = f"{where.partition('.')[0]}.{frames[-1].name}"  # the innermost
-        message = f"{where} is not written yet"
+        message = f"{_stub_of(error, where)} is not written yet"
         detail = cut(str(error))
         return NotWritten(f"{message}: {detail}" if detail else message, lines)
     instead = (
@@ -155,3 +153,16 @@ def student_error(error: BaseException, where: str) -> StudentError:
     if where.endswith((".<lambda>", ".a timer")):  # `lines` name the student's method
         where = where.rpartition(".")[0]
     return StudentError(f"{where} raised {named(error)}{more}", lines)
+
+
+def _stub_of(error: NotImplementedError, where: str) -> str:
+    """Return the name of the function that raised, as the student knows it."""
+    frames = [frame for frame, _ in traceback.walk_tb(error.__traceback__)]
+    if not frames:
+        return where
+    code = frames[-1].f_code
+    if not frames[-1].f_globals.get("__name__", "").startswith("p2pkit."):
+        return code.co_qualname.rpartition("<locals>.")[2]
+    # A base class declares the method, and the student's class lacks it.
+    kind, dot, _ = where.partition(".")
+    return f"{kind}.{code.co_name}" if dot else where

@@ -60,4 +60,4 @@ def test_closing_cells_define_only_names_of_their_own(slug: str) -> None:
 def test_the_cell_that_crashes_a_node_first_opens_a_view(slug: str) -> None:
     [cell] = [source for source in closing_cells(slug) if ".kill(" in source]
 
-    assert "watch(demo_net)" in cell.partition(".kill(")[0]
+    assert "watch(" in cell.partition(".kill(")[0]

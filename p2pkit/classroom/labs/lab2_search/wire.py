@@ -1,5 +1,6 @@
 """Messages, settings and the base class of the libraries of lab 2."""
 
+from collections import deque
 from functools import partial
 from typing import Annotated, Any
 
@@ -24,6 +25,7 @@ from p2pkit.harness import ProtocolSpec
 
 ID_BYTES = 8
 MAX_TEXT = 100
+MAX_TRACED_QUERIES = 256
 
 QueryId = Annotated[bytes, Meta(min_length=ID_BYTES, max_length=ID_BYTES)]
 Text = Annotated[str, Meta(max_length=MAX_TEXT)]
@@ -87,6 +89,7 @@ class _SearchTracing(TracingContext):
     def __init__(self, inner: Context) -> None:
         super().__init__(inner)
         self.latest = b""  # the id of the search that this node saw last
+        self.query_ids: deque[bytes] = deque(maxlen=MAX_TRACED_QUERIES)
         self.open_searches: dict[int, tuple[str, list[Hit]]] = {}  # title and hits
 
     def send(self, to: Address | Contact, message: Any) -> None:
@@ -134,6 +137,10 @@ class _SearchTracing(TracingContext):
     def _report(self, message: Query | Walk, hops: int) -> None:
         walkers_id = f"{message.asker} {message.text}".encode()
         self.latest = message.id if isinstance(message, Query) else walkers_id
+        if isinstance(message, Query):  # of which only the first copy is news
+            if message.id in self.query_ids:
+                return
+            self.query_ids.append(message.id)
         self.inner.emit(Heard(self.latest, self.sender, hops))
 
 
@@ -165,6 +172,7 @@ class SearchProtocol(LabProtocol):
         super().__init__(ctx, config)
         self.shelf: dict[str, bool] = {}
         self.hits: dict[str, int] = {}
+        # In a `Cluster`, a call of your `search` waits for its hits, and returns them.
         if isinstance(self.ctx, _SearchTracing) and hasattr(type(self), "search"):
             self.search = partial(self.ctx.search, self)
 
