@@ -507,7 +507,8 @@ class Description:
     topic : str
         The group of its scene in the menu of ``p2pkit demo``, such as ``Gossip``.
     hints : sequence of str
-        Two or three things to try.
+        Two or three things to try in the `scene`. A cluster that does not run the
+        scene's setup and workload does not show them.
     actions : sequence of function or str, optional
         What a user can do at a node: scripts ``action(node, ...)``, or method names.
         A script ``action(stage: Stage, ...)`` concerns the whole cluster instead.

@@ -160,15 +160,22 @@ class Director:
     def about(self) -> dict[str, Any]:
         """Return the protocol's title, summary, hints, colors and action forms."""
         description = self.description
+        hints = description.hints if self._fits_hints() else ()
         return {
             "title": description.title,
             "summary": description.summary,
             "settings": self._scene_settings(),
-            "hints": list(description.hints),
+            "hints": list(hints),
             "colors": list(description.colors),
             "layout": description.layout,
             "actions": [action.form() for action in self._actions.values()],
         }
+
+    def _fits_hints(self) -> bool:
+        """Return whether the scene, whose files and workload the hints name, runs."""
+        scene = self.description.scene
+        has_scripts = scene.setup is not None or scene.workload is not None
+        return not has_scripts or self.has_workload or self._started["setup"] > 0
 
     def _scene_settings(self) -> str:
         """Return a sentence with the settings in which the scene is not the default."""

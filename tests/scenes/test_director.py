@@ -76,6 +76,17 @@ def test_default_description_has_typed_methods_and_no_workload():
         assert [row["nodes"] for row in it.tables(0)[0]["rows"]] == [["n01"], ["n02"]]
 
 
+def test_hints_are_shown_only_where_their_scene_runs():
+    hints = ["Pause the workload."]
+    with_workload = described(hints=hints, scene=Scene(slow))
+    with start_scene(with_workload, 3, carrier="virtual") as scene:
+        assert director(scene).about()["hints"] == hints
+    with Cluster(with_workload, 3, carrier="virtual") as own:
+        assert director(own).about()["hints"] == []
+    with Cluster(described(hints=hints), 3, carrier="virtual") as without_scene:
+        assert director(without_scene).about()["hints"] == hints
+
+
 def test_text_arguments_are_converted_to_the_declared_types(cluster):
     values = {"count": "3", "rate": "0.5", "on": "True", "way": "down", "peer": "n02"}
 

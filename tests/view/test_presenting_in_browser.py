@@ -154,7 +154,17 @@ def test_wheel_scrolls_a_long_page_and_zooms_with_ctrl(visitor, view):
     visitor.until(f"(view, before) => ({ZOOM})(view) < before", before)
 
 
-def test_menu_groups_scenes_by_topic_and_hints_stay(visitor, view):
+@pytest.fixture
+def scene_view():
+    with (
+        start_scene("kademlia", carrier="virtual", seed=5) as cluster,
+        watch(cluster, where="browser", show=False) as view,
+    ):
+        yield view
+
+
+def test_menu_groups_scenes_by_topic_and_hints_stay(visitor, scene_view):
+    view = scene_view
     titles = {"a": "First", "b": "Second", "c": "Third"}
     view.offer(titles, "c", lambda *_: None, {"a": "One", "b": "Two", "c": "One"})
     view.selected = "n01"
