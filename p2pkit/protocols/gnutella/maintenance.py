@@ -88,7 +88,7 @@ class Connector:
             else:
                 for peer in contacts:
                     self.rejoiner.on_lost(peer)
-                reason = "none of the servents known beforehand answers: give others"
+                reason = "its first contacts are down or full: wait, or give others"
                 operation.fail(PeerUnreachable(reason))
 
         self._dial(contacts, ended)

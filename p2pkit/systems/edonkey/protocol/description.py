@@ -18,6 +18,7 @@ from p2pkit.core.description import (
     expect,
 )
 from p2pkit.protocols.useful import of_class
+from p2pkit.protocols.wording import counted
 from p2pkit.systems.edonkey.protocol.node import Edonkey
 from p2pkit.systems.edonkey.protocol.server import Ed2kServer
 
@@ -96,7 +97,7 @@ def _drop_copy(node: Edonkey, name: str) -> None:
 def _look(node: Edonkey) -> Look:
     """Draw the parts of a peer's two newest files, its upload slots and its queue."""
     if node.server:
-        return Look(SERVER, f"index of {len(node.server.index)} files")
+        return Look(SERVER, f"index of {counted(len(node.server.index), 'file')}")
     me = node.ctx.me.address
     uploads = node.uploads
     files = list(node.files.values())

@@ -89,9 +89,9 @@ class Quorum:
             self.reached.finish(None)
         elif not self.waiting:
             reason = (
-                f"{brief(self.key)} needs {self.needed} replicas, and all but "
-                f"{len(self.replies)} are silent, full or still joining: bring nodes "
-                "back, lower r and w, or set sloppy=True"
+                f"{brief(self.key)} needs {self.needed} replicas, and "
+                f"{len(self.replies)} replied; the others are silent, full or still "
+                "joining: bring nodes back, lower r and w, or set sloppy=True"
             )
             self.reached.fail(RequestTimeout(reason))
         if not self.waiting:
