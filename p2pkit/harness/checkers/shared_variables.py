@@ -55,7 +55,8 @@ def _variables(protocol: type) -> Iterator[tuple[str, Any]]:
     code = _user_code(protocol)
     for cls in code.classes:
         for name, value in vars(cls).items():
-            if not name.startswith("__"):
+            # Combining the members of a `Flag` adds to its cache.
+            if not name.startswith("__") and name != "_value2member_map_":
                 yield f"{cls.__name__}.{name}", value
     for namespace, name in code.variables:
         if name in namespace:

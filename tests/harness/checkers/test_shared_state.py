@@ -4,6 +4,7 @@ import importlib
 import logging
 import re
 import sys
+from enum import Flag
 from functools import cache
 from itertools import count
 from types import SimpleNamespace
@@ -85,8 +86,14 @@ def squared(number):
     return number**2
 
 
+class Access(Flag):
+    READ = 1
+    WRITE = 2
+
+
 class SharesNothing(Local):
     def write(self, new, limits=LIMITS):
+        self.access = Access.READ | Access.WRITE
         logging.getLogger("test").debug(re.sub(f"{new}", "", "text"))
         self.value = min(squared(new), LIMITS["value"], limits["value"])
 
