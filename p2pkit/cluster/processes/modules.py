@@ -51,6 +51,15 @@ def _is_findable(name: str) -> bool:
     return any(finder.find_spec(top, None) for finder in finders)
 
 
+def classes_of(name: str) -> dict[str, type]:
+    """Return the classes that a module defines, by their variables."""
+    return {
+        key: value
+        for key, value in variables_of(name).items()
+        if issubclass(type(value), type) and value.__module__ == name
+    }
+
+
 def imported_by(function: FunctionType) -> list[str]:
     """Return the names of the modules that a function may import when it runs."""
     package = function.__globals__.get("__package__") or ""

@@ -29,6 +29,7 @@ import cloudpickle  # type: ignore[import-untyped]  # ships no types
 
 from p2pkit.cluster.processes import classes, modules, patches, resources, unpickling
 from p2pkit.cluster.processes.wrappers import (
+    HINT_REDUCERS,
     WRAPPER_TYPES,
     is_dispatcher,
     reduce_wrapper,
@@ -62,6 +63,9 @@ _LOOKUPS = frozenset({
 
 _SCOPE_LOOKUPS = frozenset({"globals", "eval", "exec", "get_type_hints", "modules"})
 """Code with one of these may read any variable of its own module, or of a class's."""
+
+CLASS_LOOKUPS = frozenset({"pickle", "joblib", "read_pickle", "__subclasses__"})
+"""Code with one of these may need a class that it does not name, as to unpickle it."""
 
 _IMPORTS = frozenset({"import_module", "__import__"})
 """Code with one of these imports modules by their names."""
@@ -274,6 +278,8 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
             names |= self._names & scope.keys() | {"__getattr__", "__doc__"}
         if module in self._whole and self.is_optional:
             names.update(scope)
+        if self._names & CLASS_LOOKUPS and self.is_optional:
+            names.update(modules.classes_of(module))
         names.difference_update(SKIPPED_GLOBALS)
         return self._take(module, {k: v for k, v in scope.items() if k in names})
 
@@ -352,8 +358,11 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
         if isinstance(value, functools.cached_property):
             state = {"attrname": value.attrname}
             return functools.cached_property, (value.func,), state
-        if isinstance(value, typing.ForwardRef):  # it may hold all of a cell's globals
-            return typing.ForwardRef, (value.__forward_arg__,)
+        if isinstance(value, typing.TypeVar) and self._by_value(value.__module__):
+            with _by_value(sys.modules.get(value.__module__)):
+                return self.dispatch_table[typing.TypeVar](value)
+        if reduce_hint := HINT_REDUCERS.get(type(value)):
+            return reduce_hint(value)
         if not isinstance(value, (type, FunctionType, *WRAPPER_TYPES)):
             return self._reduce_instance(value)
         return self._reduce_code(value)

@@ -1,12 +1,16 @@
 """Reducers for globals that pickle refuses, though their whole state can be read."""
 
+import ast
+import itertools
 import pickle
+import random
 import struct
 import threading
 from collections.abc import Callable
 from contextvars import ContextVar
 from functools import partial
 from typing import Any
+from weakref import WeakKeyDictionary, WeakValueDictionary
 
 import msgspec
 
@@ -54,6 +58,16 @@ def _new_context_variable(name: str, **default: Any) -> ContextVar[Any]:
     return ContextVar(name, **default)
 
 
+def _reduce_count(counter: Any) -> ReduceTuple:
+    """Since Python 3.14, only its text, such as ``count(5, 2)``, shows its state."""
+    arguments = repr(counter).removeprefix("count(").removesuffix(")")
+    return itertools.count, ast.literal_eval(f"({arguments},)")
+
+
+def _reduce_weak_dictionary(weak: Any) -> ReduceTuple:
+    return type(weak), (), None, None, iter(dict(weak).items())
+
+
 def _reduce_key(key: Any) -> ReduceTuple:
     from cryptography.hazmat.primitives import serialization as formats
 
@@ -88,6 +102,10 @@ _REDUCERS: dict[type, Callable[[Any], ReduceTuple]] = {
     type(threading.RLock()): _reduce_lock,
     threading.local: lambda local: (threading.local, (), dict(vars(local))),
     ContextVar: _reduce_context_variable,
+    itertools.count: _reduce_count,
+    random.SystemRandom: lambda _: (random.SystemRandom, ()),
+    WeakKeyDictionary: _reduce_weak_dictionary,
+    WeakValueDictionary: _reduce_weak_dictionary,
     struct.Struct: lambda layout: (struct.Struct, (layout.format,)),
     msgspec.json.Encoder: _reduce_coder,
     msgspec.json.Decoder: _reduce_coder,

@@ -6,12 +6,25 @@ from collections.abc import Callable
 from types import FunctionType
 from typing import Any
 
+import msgspec
+
 from p2pkit.cluster.processes import classes
 from p2pkit.core._inspect import aliased, substituted
 
 LRU_CACHE_TYPE = type(functools.cache(int))
 _ALIAS_TYPE: Any = getattr(typing, "TypeAliasType", typing.NewType)  # since Python 3.12
 WRAPPER_TYPES = LRU_CACHE_TYPE, typing.NewType, _ALIAS_TYPE
+
+HINT_REDUCERS: dict[type, Callable[[Any], classes.ReduceTuple]] = {
+    # A reference may hold all of a cell's globals.
+    typing.ForwardRef: lambda hint: (typing.ForwardRef, (hint.__forward_arg__,)),
+    typing.ParamSpec: lambda hint: (typing.ParamSpec, (hint.__name__,)),
+    typing.ParamSpecArgs: lambda hint: (getattr, (hint.__origin__, "args")),
+    typing.ParamSpecKwargs: lambda hint: (getattr, (hint.__origin__, "kwargs")),
+    typing.TypeVarTuple: lambda hint: (typing.TypeVarTuple, (hint.__name__,)),
+    msgspec.Meta: lambda hint: (_new_meta, (dict(hint.__rich_repr__()),)),
+}
+"""For the parts of annotations, by their exact type."""
 
 
 def is_dispatcher(value: Any) -> bool:
@@ -53,6 +66,10 @@ def _new_alias(name: str, parameters: str, box: list[Any]) -> Any:
 def _fill_alias(alias: Any, state: tuple[list[Any], Any]) -> None:
     own = {param.__name__: param for param in alias.__type_params__}
     state[0].append(substituted(state[1], own))
+
+
+def _new_meta(constraints: dict[str, Any]) -> msgspec.Meta:
+    return msgspec.Meta(**constraints)
 
 
 def _with_lru_cache(function: Callable[..., Any], parameters: dict[str, Any]) -> Any:

@@ -9,7 +9,7 @@ import hashlib
 import io
 import sys
 from types import CodeType, FunctionType, MemberDescriptorType, ModuleType
-from typing import Any, TypeVar
+from typing import Any, ParamSpec, TypeVar
 
 import cloudpickle  # type: ignore[import-untyped]  # ships no types
 import msgspec
@@ -51,7 +51,7 @@ class _Describer(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
             return [type(value), sorted(value, key=repr)]
         if isinstance(value, CodeType):
             return [getattr(value, field) for field in (*_CODE_FIELDS, "co_flags")]
-        if isinstance(value, TypeVar):
+        if isinstance(value, (TypeVar, ParamSpec, msgspec.Meta)):
             return [repr(value)]
         if isinstance(value, functools.cached_property):
             return [value.func]
@@ -84,9 +84,6 @@ class _Describer(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
             return [dict(value.registry)]
         if not isinstance(value, FunctionType):
             return [value.__wrapped__]
-        names = pickling.names_in(value)
-        scope = value.__globals__
-        used = sorted(names & scope.keys())
         return [
             name,
             value.__code__,
@@ -94,15 +91,28 @@ class _Describer(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
             value.__kwdefaults__,
             value.__closure__,
             vars(value),
-            []
-            if _is_library(scope.get("__name__"))
-            else [(key, scope[key]) for key in used],
+            _globals_of(value),
             [
                 sys.modules[module]
                 for module in modules.imported_by(value)
                 if modules.is_user_module(module)
             ],
         ]
+
+
+def _globals_of(function: FunctionType) -> list[tuple[str, Any]]:
+    """Return the user's variables that a worker's copy of a function can read."""
+    scope = function.__globals__
+    home = str(scope.get("__name__"))
+    if _is_library(home):
+        return []
+    names = pickling.names_in(function)
+    if modules.is_user_module(home):
+        if names & {"globals", "eval", "exec"}:
+            names.update(name for name in scope if not name.startswith(_IGNORED))
+        if names & pickling.CLASS_LOOKUPS:
+            names.update(modules.classes_of(home))
+    return [(name, scope[name]) for name in sorted(names & scope.keys())]
 
 
 def _is_library(name: Any) -> bool:

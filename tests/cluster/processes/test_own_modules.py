@@ -275,3 +275,118 @@ def test_nodes_have_the_keys_and_the_data_files_of_the_caller(load):
     mine = load(KEYS, {"tools/__init__.py": "", "tools/peers.txt": "ann"})
 
     assert answer_of(mine) == mine.answer()
+
+
+CONSTRAINED = """
+from typing import Annotated
+import msgspec
+
+class Vote(Message, frozen=True):
+    term: Annotated[int, msgspec.Meta(ge=0, le=9)]
+
+def answer():
+    try:
+        return msgspec.convert({"term": -1}, Vote)
+    except msgspec.ValidationError as error:
+        return str(error)
+"""
+
+GENERIC = """
+from collections.abc import Callable
+from typing import Generic, ParamSpec, TypeVar, TypeVarTuple
+
+T = TypeVar("T", bound=int)
+P = ParamSpec("P")
+Ts = TypeVarTuple("Ts")
+
+class Box(Generic[T]):
+    pass
+
+def call(function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
+    return function(*args, **kwargs)
+
+def same(values: tuple[*Ts]):
+    return values
+
+def answer():
+    return call(same, (1, 2)), Box[int].__origin__.__parameters__ == (T,)
+"""
+
+HELPERS = """
+import itertools, secrets, weakref
+
+IDS = itertools.count(5, 2)
+FIRST = next(IDS)
+RNG = secrets.SystemRandom()
+BY_NAME = weakref.WeakValueDictionary({"hello": Hello})
+NAMES = weakref.WeakKeyDictionary({Hello: "hello"})
+
+def answer():
+    return next(IDS), next(IDS), RNG.randrange(1), NAMES[BY_NAME["hello"]]
+"""
+
+UNPICKLED = """
+import pickle
+
+class Layout:
+    size = 5
+
+SAVED = pickle.dumps(Layout())
+
+def answer():
+    return pickle.loads(SAVED).size
+"""
+
+SUBCLASSES = """
+class Strategy:
+    pass
+
+class Greedy(Strategy):
+    size = 5
+
+def answer():
+    return [kind.size for kind in Strategy.__subclasses__()]
+"""
+
+
+@pytest.mark.parametrize(
+    "source",
+    [CONSTRAINED, GENERIC, HELPERS, UNPICKLED, SUBCLASSES],
+    ids=["constrained", "generic", "helpers", "unpickled", "subclasses"],
+)
+def test_a_node_answers_as_its_module_does_in_the_caller(load, source):
+    mine = load(source)
+
+    assert answer_of(mine) == mine.answer()
+
+
+@pytest.mark.parametrize(
+    ("source", "change"),
+    [
+        ("SIZE = 5\ndef answer(): return globals()['SIZE']", "SIZE = 6"),
+        (UNPICKLED, "Layout.size = 6"),
+    ],
+    ids=["globals", "unpickled"],
+)
+def test_a_cached_sweep_sees_what_its_code_does_not_name(
+    load, tmp_path, source, change
+):
+    mine = load(source + "\ndef run(seed): return answer()")
+
+    def result():
+        return sweep(mine.run, {}, 1, cache=tmp_path / "cache").result[0]
+
+    first = result()
+    exec(change, vars(mine))
+
+    assert (first, result()) == (5, 6)
+
+
+@pytest.mark.parametrize("source", [CONSTRAINED, GENERIC], ids=["meta", "generic"])
+def test_a_sweep_of_annotated_code_is_cached(load, tmp_path, source):
+    run = "\nimport time\ndef run(seed): answer(); return time.time_ns()"
+    mine = load(source + run)
+
+    first, second = (sweep(mine.run, {}, 1, cache=tmp_path / "c") for _ in range(2))
+
+    assert first.result[0] == second.result[0]
