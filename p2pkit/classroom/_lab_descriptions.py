@@ -68,12 +68,12 @@ _PING_ENDS = {"Answered": "got a reply", "GaveUp": "gave up"}
 
 
 def _draw_pings(overview: Overview) -> dict[str, Look]:
-    """Return looks with the way in which each node's latest ping has ended."""
+    """Return looks with a ring that shows how each node's latest ping has ended."""
     looks = dict(overview.looks)
     for record in overview.records:
         end = _PING_ENDS.get(type(record.event).__name__)
         if end and record.node in looks:
-            looks[record.node] = looks[record.node]._replace(color=end)
+            looks[record.node] = looks[record.node]._replace(rings=[end])
     return looks
 
 
@@ -82,7 +82,7 @@ PINGS = Description(
     layout="circle",
     drawing=Drawing(
         lambda node: Look(badge=f"clock {node.clock}"),
-        colors={"got a reply": "blue", "gave up": "orange"},
+        colors={"got a reply": "green", "gave up": "red"},
         combine=_draw_pings,
     ),
 )

@@ -5,6 +5,7 @@ from itertools import pairwise
 import pytest
 
 from p2pkit import watch
+from p2pkit.core import topologies
 from p2pkit.harness.scenarios.playback import Playback
 from p2pkit.observe.frames import HUES, Mark, NodeFrame
 
@@ -80,3 +81,26 @@ def test_a_replay_has_no_empty_band_and_no_empty_large_nodes(visitor):
         assert visitor.tab.locator(".p2p-story").bounding_box()["height"] < 30
         assert not visitor.evaluate("view => view.drawing.isLarge")
     assert visitor.errors == []
+
+
+@pytest.mark.slow
+@pytest.mark.browser
+def test_each_of_seventy_nodes_shows_its_number_on_a_laptop(visitor):
+    names = [f"n{i:02d}" for i in range(70)]
+    members = [NodeFrame(x, i, ("127.0.0.1", i), "alive") for i, x in enumerate(names)]
+    labels = [(0.0, name, "reached", HUES["orange"], "17") for name in names]
+    marks = [Mark("message", "n00", "n01", "Ping", 1.0)]
+    links = [(names[a], names[b]) for a, b in topologies.regular(70, 4, seed=1)]
+    playback = Playback(members, marks, links, labels=labels)
+    visitor.tab.set_viewport_size({"width": 930, "height": 620})  # a notebook's cell
+    visitor.tab.add_init_script("""
+        const { fillText } = CanvasRenderingContext2D.prototype;
+        window.numbers = new Set();
+        CanvasRenderingContext2D.prototype.fillText = function (text, x, y, ...rest) {
+            if (text === "17") numbers.add(`${x} ${y}`);
+            fillText.call(this, text, x, y, ...rest);
+        };""")
+
+    with watch(playback, where="browser", show=False) as view:
+        visitor.open(view.url)
+        visitor.until("() => numbers.size >= 70")

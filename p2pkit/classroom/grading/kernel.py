@@ -1,6 +1,6 @@
 """Run the checks of a student's notebook on the code that the grader would load."""
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from typing import Any
 
 from p2pkit.classroom._compiling import future_imports
@@ -45,13 +45,20 @@ class KernelLoader:
             reply = self._run(check, case, code)
         print(reply.printed, end="")  # noqa: T201
         errors = "; ".join([*syntax_errors, *reply.load_errors])
-        notes = [*_outdated_notes(check, code)]
+        cells = _cells_for(check, code) if code.outdated else []
+        used = {name for cell in cells for name in names_in(cell.source)}
+        notes = [*_outdated_notes(used, code)]
         if errors and reply.verdict.share < 1 and not first:
             notes.append(f"when the check loaded your cells, {errors}")
         if reply.verdict.share < 1 and not first:
             notes.append(skipped_note(code, check))
         self.note = "; ".join(filter(None, notes))
         return reply.verdict
+
+    def outdated_note(self, names: Collection[str]) -> str:
+        """Return which of these classes must be defined again to see the last edit."""
+        code, _ = code_of_history(self._history.input_hist_raw, self.lab)
+        return "; ".join(_outdated_notes(names, code))
 
     def _unmet_prerequisite(
         self, check: Check, code: Code, ticket: str
@@ -80,11 +87,8 @@ class KernelLoader:
         return reply
 
 
-def _outdated_notes(check: Check, code: Code) -> Iterator[str]:
-    """Yield which cells to run again, so that a check sees the student's last edit."""
-    if not code.outdated:
-        return
-    used = {name for cell in _cells_for(check, code) for name in names_in(cell.source)}
+def _outdated_notes(used: Collection[str], code: Code) -> Iterator[str]:
+    """Yield which cells to run again, so that some classes have the last edit."""
     for name, cause in code.outdated.items():
         if name in used:
             yield (

@@ -29,6 +29,7 @@ def checked(tmp_path, monkeypatch):
             assert not shell.run_cell(cell, store_history=True).error_in_exec
         return reports[-1]
 
+    run.shown = reports
     shell.run_cell(OPENING, store_history=True)
     yield run
     shell.restore_sys_module_state()
@@ -167,3 +168,16 @@ def test_no_error_is_noted_for_a_class_that_builds_on_an_earlier_version(checked
     report = checked(steps, wrong, "STEPS.append(tick(1))", wrong)
 
     assert (report.points, report.note) == (0, "")
+
+
+@pytest.mark.parametrize("cell", ['lab.can_run("Pinger")', "lab.run()"])
+def test_a_run_names_the_class_that_builds_on_an_old_cell(checked, cell):
+    base = "class Base(lab0_wire.PingProtocol):\n    def ping(self, *_): pass"
+    pinger = "class Pinger(Base):\n    def receive(self, *_): pass"
+    note = "Note: `Pinger` still uses an old version of `Base`"
+
+    checked("STEP = 1", TICK, base, pinger, base, cell)
+    assert note not in repr(checked.shown)
+
+    checked(base.replace("pass", "return"), cell)
+    assert note in repr(checked.shown)

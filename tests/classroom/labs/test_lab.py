@@ -171,7 +171,7 @@ def test_pictures_are_inlined_without_network_requests() -> None:
 def test_empty_picture_is_replaced_by_a_message() -> None:
     lone = NotebookPicture(Overlay("Who heard it: 0 of 1", {"n0": "never heard"}))
 
-    assert repr(lone) == "Nothing to show yet: Who heard it: 0 of 1."
+    assert repr(lone) == "Nothing to show yet: Who heard it."
     assert "<img" not in lone._repr_html_()
 
 

@@ -22,7 +22,15 @@ from p2pkit.classroom.labs._runs import (
     success_rate,
     verdict_on,
 )
-from p2pkit.classroom.labs.check import Case, check, deduction, essential, exact, near
+from p2pkit.classroom.labs.check import (
+    Case,
+    answer_finding,
+    check,
+    deduction,
+    essential,
+    exact,
+    near,
+)
 from p2pkit.classroom.labs.evidence import seen_in, worst
 from p2pkit.classroom.labs.lab2_search.runs import (
     TITLE,
@@ -90,6 +98,7 @@ _NO_HIT_HINT = (
     "this query has a new id and a TTL of 1: is it taken for a duplicate, or does the "
     "TTL stop the hit as well as the forwarding?"
 )
+_NOTHING_FORWARDED = "a new query with a TTL of 4 was not forwarded either"
 FORWARD_HINT = "send to every neighbor, and leave out the sender"
 
 
@@ -160,7 +169,7 @@ def drops_duplicates_and_expired(subject: Subject, case: Case) -> Verdict:
             "a duplicate query is dropped",
             bool(first) and not again,
             "no message",
-            listed(again, node),
+            listed(again, node) if first else _NOTHING_FORWARDED,
             "remember the id of each query",
             2.0,
         ),
@@ -175,7 +184,7 @@ def drops_duplicates_and_expired(subject: Subject, case: Case) -> Verdict:
             "a query with a TTL of 1 is not forwarded",
             bool(first) and not last,
             "no message",
-            listed(last, node),
+            listed(last, node) if first else _NOTHING_FORWARDED,
             "take the last link off the TTL, and forward only if some is left",
             2.0,
         ),
@@ -183,10 +192,12 @@ def drops_duplicates_and_expired(subject: Subject, case: Case) -> Verdict:
             origin,
             ask(
                 "its own query is dropped when it comes back",
-                not came_back,
+                came_back == [],
                 "no message",
-                listed(came_back, node),
-                "" if again else "the origin must remember its own query too",
+                "it sent no query" if came_back is None else listed(came_back, node),
+                "the origin must remember its own query too"
+                if came_back and not again
+                else "",
             ),
         ),
     )
@@ -221,7 +232,7 @@ def sends_hit(subject: Subject, case: Case) -> Verdict:
             "once for each query",
             bool(hits) and not again,
             "no message on a copy",
-            listed(again, node),
+            listed(again, node) if hits else "the first copy got no hit either",
             "drop a duplicate before you look at the shelf" if again else "",
         ),
         ask(
@@ -475,10 +486,11 @@ def _check_origin_query(subject: Subject, case: Case) -> Finding:
     )
 
 
-def _reply_to_own_query(node: OneNode) -> list[Said]:
+def _reply_to_own_query(node: OneNode) -> list[Said] | None:
+    """Return what a node sends when its query comes back; None if it has sent none."""
     own = [packet.message for packet in _start_search(node)]
     if not own or not isinstance(own[0], Query):
-        return []
+        return None
     back = own[0]
     return node.hear(3, Query(back.id, back.text, back.asker, 3, 2))
 
@@ -555,7 +567,7 @@ def expands_ring(subject: Subject, case: Case) -> Verdict:
             "after the last ring it gives up",
             bool(ids) and not after,
             "no message",
-            listed(after, node),
+            listed(after, node) if ids else "it sent no ring at all",
             "is there a ring left?" if after else "",
         ),
         _check_later_rings(subject, case),
@@ -1180,7 +1192,7 @@ def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
             "the hit reaches the asker",
             was_found(run, asker),
             "a hit",
-            f"{run.ask(asker, 'found', TITLE)} hits",
+            pluralize(run.ask(asker, "found", TITLE), "hit"),
             "pass 1.3 first",
         ),
     )
@@ -1247,7 +1259,10 @@ def within_two_hops(subject: Subject, case: Case) -> Verdict:
 def one_link_more(subject: Subject, case: Case) -> Verdict:
     links = case["nodes"] * case["degree"] // 2 + 1
     truth = 2 * links - case["nodes"] + 1
-    return exact(subject, case, "answer_4", truth, "messages with one link more")
+    what = "how many messages with one link more"
+    hint = "count the messages of your own flood, and add those on the new link"
+    finding = answer_finding(subject, "answer_4", truth, 0, what, hint)
+    return Verdict((finding,), case["seed"])
 
 
 def _checked_own_run(subject: Subject, case: Case) -> Run:

@@ -388,19 +388,22 @@ def stabilizes(subject: Subject, case: Case) -> Verdict:
         new = harness.newcomer()
         findings += [
             _keeps_successor(
-                harness, first, None, f"an empty answer changes nothing{where}"
+                harness,
+                first,
+                None,
+                f"after an empty answer, the same successor is notified{where}",
             ),
             _keeps_successor(
                 harness,
                 first,
                 harness.me,
-                f"a reply that names this node changes nothing{where}",
+                f"after a reply that names this node, the same one is notified{where}",
             ),
             _keeps_successor(
                 harness,
                 first,
                 harness.after[-1],
-                f"a node outside the interval is not adopted{where}",
+                f"a node outside the interval is neither adopted nor notified{where}",
             ),
         ]
         got = harness.neighbors(first, new, [])
@@ -1233,13 +1236,15 @@ def _check_silence(lasting: type[Any], case: Case) -> Finding:
         return bool(harness.table()["successor"] != harness.after[0].id)
 
     is_early = is_dropped_after(STEP_S)
+    is_late = not is_early and not is_dropped_after(latest_s)
+    measured = "it was dropped before that timeout" if is_early else ""
+    if is_late:
+        measured = f"it was still the successor {latest_s:.2f} s after that Ask"
     finding = ask(
         SILENCE_CLAIM,
-        not is_early and is_dropped_after(latest_s),
+        not (is_early or is_late),
         f"at that timeout, or up to {REACTION_S:g} s later",
-        "it was dropped before that timeout"
-        if is_early
-        else f"it was still the successor {latest_s:.2f} s after that Ask",
+        measured,
         "in `stabilize_once`, call `on_silence` as soon as both tries have timed out; "
         "the default timeout of `self.ask` suits both",
     )

@@ -6,6 +6,7 @@ import { placePill } from "./room.js";
 import { arrowTip, circle, curve, font, inkOn, polygon } from "./shapes.js";
 
 const MAX_DECORATED = 250; // nodes up to which badges, cells and rings are legible
+const MAX_ENLARGED = 80; // nodes up to which there is room to enlarge each for a short badge
 const MAX_BADGES_ON_ROUTE = 50; // nodes up to which badges do not hide the hop numbers of a route
 const MAX_LABELED_KEYS = 12;
 const MAX_EQUAL_LABELS = 3; // more would bury the picture, and say nothing new
@@ -280,6 +281,8 @@ export function paintNodeParts(tools) {
   const ringPx = drawing.ringPx(layer);
   const { hasRoomForBadges } = drawing;
   const wouldHideRoute = drawing.view.player.route && drawing.shown.legend.is_of_operation;
+  const mayEnlarge = !hasRoomForBadges && !drawing.isLarge && !drawing.axis && !drawing.view.player.route &&
+    drawing.living.length <= MAX_ENLARGED;
   const badges = drawing.living.map(([name]) => drawing.badgeOf(name));
   // The legend explains a color once for all the nodes that have it.
   const isInLegend = (badge) =>
@@ -307,7 +310,14 @@ export function paintNodeParts(tools) {
     const badge = drawing.badgeOf(name), inside = drawing.linesInside(layer, name);
     if (!badge || inside.length > 1) continue;
     Object.assign(context, { font: font(px, 700), textAlign: "center", textBaseline: "middle" });
-    if (inside.length || Math.max(context.measureText(badge).width, px) > 2 * radius - 2) {
+    const needed = Math.max(context.measureText(badge).width, px) / 2 + 1;
+    if (needed > radius && mayEnlarge && badge.length <= 2 && body.options.shape === "dot") {
+      context.fillStyle = body.options.color.background;
+      circle(context, at, needed + 1);
+      context.fill();
+      context.fillStyle = inkOn(body.options.color.background);
+      context.fillText(badge, x, y + 0.5);
+    } else if (inside.length || needed > radius) {
       if (!hasRoomForBadges || isInLegend(badge) || wouldHideRoute) continue;
       const side = x + reach + context.measureText(badge).width + 10 < 2 * layer.half.x ? 1 : -1;
       const spots = [-1, 1].map((down) => [x + side * 0.5 * reach, y + down * (0.9 * reach + 0.5 * px + 3)]);
