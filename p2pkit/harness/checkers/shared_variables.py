@@ -4,7 +4,10 @@ These are class attributes, global variables and default arguments in the user's
 An installed library may keep caches in its own.
 """
 
+import hashlib
 import inspect
+import io
+import pickle
 import sys
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import suppress
@@ -12,7 +15,7 @@ from functools import lru_cache
 from itertools import count
 from pathlib import Path
 from types import FunctionType, ModuleType, SimpleNamespace
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, NoReturn
 from weakref import WeakKeyDictionary
 
 from cloudpickle.cloudpickle import _extract_code_globals  # type: ignore[import-untyped]
@@ -41,14 +44,34 @@ class _UserCode(NamedTuple):
 
 
 def snapshot(protocol: type) -> dict[str, str]:
-    """Return the data in each shared variable, as text by name."""
+    """Return a digest of the data in each shared variable, by name."""
     state: dict[str, str] = {}
     for name, value in _variables(protocol):
         is_code = inspect.isclass(value) or inspect.isroutine(value)
         if not (is_code or _is_library_object(value, protocol)):
-            text = repr(dotted_attributes(SimpleNamespace(value=value)))
-            state[name] = state.get(name, "") + text  # two modules may use one name
+            digest = hashlib.sha256(_content(value)).hexdigest()
+            state[name] = state.get(name, "") + digest  # two modules may use one name
     return state
+
+
+class _BuiltinPickler(pickle.Pickler):
+    """Pickles scalars and the built-in collections, and refuses anything else."""
+
+    def reducer_override(self, value: Any) -> NoReturn:
+        raise pickle.PicklingError(type(value))
+
+
+def _content(value: Any) -> bytes:
+    """Return bytes that change with a value; for a large table, text is too slow."""
+    file = io.BytesIO()
+    pickler = _BuiltinPickler(file)
+    pickler.fast = True  # so that it does not matter which equal parts are identical
+    try:
+        pickler.dump(value)
+    except (pickle.PicklingError, ValueError, RecursionError):  # an object, or a cycle
+        text = repr(dotted_attributes(SimpleNamespace(value=value)))
+        return text.encode(errors="surrogatepass")
+    return file.getvalue()
 
 
 def _variables(protocol: type) -> Iterator[tuple[str, Any]]:

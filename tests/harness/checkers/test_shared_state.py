@@ -204,3 +204,18 @@ def test_an_attribute_can_be_accepted_as_the_message_says(install):
 def test_rejects_what_names_no_variable(names):
     with pytest.raises(LabError, match="accept_shared must list names"):
         Trial(Local, CALLS, [], accept_shared=names)
+
+
+TABLE = {"rows": [[0.5] * 3] * 2}
+RING = []
+RING += [RING, RING]
+
+
+class CopiesRow(Local):
+    def write(self, value):
+        TABLE["rows"][0] = list(TABLE["rows"][0])
+        self.value = value + len(RING)
+
+
+def test_an_equal_copy_and_a_cycle_are_no_change():
+    assert Trial(CopiesRow, CALLS, [lambda cluster: True]).play(0)
