@@ -44,6 +44,8 @@ MODIFYING_PACKAGES = frozenset({
 OUTPUT_FUNCTIONS = ("draw", "dump", "save", "write")
 """How the names begin of the functions that show or store their arguments."""
 
+DISPLAY_FUNCTIONS = ("display", "print", "watch")
+
 FUNCTIONS = (ast.FunctionDef, ast.AsyncFunctionDef, ast.Lambda)
 IMPORTS = (ast.Import, ast.ImportFrom)
 DEFINITIONS = (*FUNCTIONS, *IMPORTS, ast.ClassDef)
@@ -201,7 +203,7 @@ class Program:
     def skipped_uses(
         self, needed: Collection[Statement], kept: Collection[Statement]
     ) -> list[Statement]:
-        """Return the statements outside `kept` that use a variable of `needed` code."""
+        """Return the statements outside `kept` that may alter data of `needed`."""
         variables: set[str] = set()
         skipped = []
         for statement in self.statements:
@@ -210,7 +212,7 @@ class Program:
                     variables |= statement.writes - {"lab"}
             elif statement not in kept and statement.reads & variables:
                 skipped.append(statement)
-        return skipped
+        return [statement for statement in skipped if _has_effect(statement.node)]
 
     def text(self, cell: int, statements: Iterable[Statement]) -> str:
         """Return a cell with only some of its statements, each on its own lines."""
@@ -315,6 +317,17 @@ def _executed_nodes(node: ast.AST) -> Iterator[ast.AST]:
             todo += [current.args, *getattr(current, "decorator_list", ())]
         else:
             todo += reversed(list(ast.iter_child_nodes(current)))
+
+
+def _has_effect(node: ast.stmt) -> bool:
+    """Return whether a statement makes a call for its effect, other than for output."""
+    for part in _executed_nodes(node):
+        match part:
+            case ast.Expr(ast.Call(ast.Name(name))) if name in DISPLAY_FUNCTIONS:
+                continue
+            case ast.Expr() if any(isinstance(x, ast.Call) for x in ast.walk(part)):
+                return True
+    return False
 
 
 def _add_effects(statement: Statement, modules: Mapping[str, str]) -> None:

@@ -14,6 +14,20 @@ SOCKETS_ADVICE = (
     "randomness?"
 )
 
+NOT_TESTED = "not tested"
+"""The `expected` text of a finding from `only_if`, whose `measured` is the reason."""
+
+
+def only_if(condition: object, reason: str, finding: Finding) -> Finding:
+    """Return a finding; without its `condition`, one that earns nothing and says why.
+
+    A node that sends nothing also sends no duplicate. That is neither a success, nor a
+    failure to show with a measurement that equals the expected one.
+    """
+    if condition:
+        return finding
+    return replace(finding, share=0.0, expected=NOT_TESTED, measured=reason, hint="")
+
 
 def advice_needs(helper: Check) -> Callable[[Judge], Judge]:
     """Make a check point to that of the code it builds on, while that one fails."""

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from html import escape
 from typing import Any
 
+from p2pkit.classroom.labs._advice import NOT_TESTED
 from p2pkit.classroom.labs.check import Check
 from p2pkit.core import LabError
 from p2pkit.core.libraries import load
@@ -61,7 +62,7 @@ class CheckReport:
             yield f"  not examined: {verdict.stopped}"
         yield from (f"  {line}" for line in verdict.own_lines.splitlines())
         for finding in _reported(verdict):
-            yield f"  {OUTCOMES[_mark(finding)]}: {finding.claim}"
+            yield f"  {_outcome(finding)}: {finding.claim}"
             yield from (f"       {name}: {text}" for name, text in _details(finding))
         if verdict.share < 1 and verdict.events:
             yield f"  seed {verdict.seed}, what happened:"
@@ -126,7 +127,9 @@ def verdict_html(check: Check, verdict: Verdict, points: float) -> str:
     """Return a verdict as HTML without scripts or external resources."""
     mark = "yes" if points >= check.points else "part" if points else "no"
     parts = [
-        f'<div style="border-left:4px solid {COLORS[mark]};padding:2px 12px;'
+        # Without the classes, Jupyter typesets what stands between two dollar signs.
+        '<div class="mathjax_ignore tex2jax_ignore" '
+        f'style="border-left:4px solid {COLORS[mark]};padding:2px 12px;'
         f'margin:6px 0;background:{COLORS[mark]}14">',
         _mark_html(mark),
         f"<b>{escape(check.id)}</b> {text_html(check.sentence)} "
@@ -198,12 +201,12 @@ def _finding_html(finding: Finding) -> str:
         f"<br><small>{name}: {text_html(text)}</small>"
         for name, text in _details(finding)
     )
-    text = (
-        finding.claim
-        if finding.holds
-        else f"{OUTCOMES[_mark(finding)]}: {finding.claim}"
-    )
+    text = finding.claim if finding.holds else f"{_outcome(finding)}: {finding.claim}"
     return f'<p style="margin:4px 0">{sign} {text_html(text)}{details}</p>'
+
+
+def _outcome(finding: Finding) -> str:
+    return NOT_TESTED if finding.expected == NOT_TESTED else OUTCOMES[_mark(finding)]
 
 
 def _mark(finding: Finding) -> str:
@@ -212,6 +215,9 @@ def _mark(finding: Finding) -> str:
 
 def _details(finding: Finding) -> Iterator[tuple[str, str]]:
     """Yield what was observed first, and what the check can only suspect last."""
+    if finding.expected == NOT_TESTED:
+        yield "reason", finding.measured
+        return
     if finding.measured and not (
         finding.holds and len(finding.measured) > MAX_MEASURED_CHARS
     ):
@@ -266,11 +272,12 @@ def _overlay(overlay: Overlay) -> str:
     shades = {name: groups.index(group) for name, group in overlay.nodes.items()}
     drawn = compose(graph, None, "circle", shades)
     fills = {overlay.nodes[dot.name]: dot.fill for dot in drawn.dots}
-    # Shapes and shades identify the groups; the ramp's numbers would mean nothing.
+    # Shapes and shades identify the groups; the ramp's numbers would mean nothing,
+    # and all links get one color.
     legend = tuple(
         entry._replace(color=fills.get(entry.text, entry.color))
         for entry in drawn.legend
-        if entry.mark != "ramp"
+        if entry.mark not in ("ramp", "edge")
     )
     strands = tuple(strand._replace(color=LINK_COLOR) for strand in drawn.edge_groups)
     drawn = drawn._replace(caption=overlay.title, legend=legend, edge_groups=strands)

@@ -128,6 +128,18 @@ def test_a_check_names_a_skipped_statement_that_uses_the_answers_data():
     assert not any("dump" in cell.source for cell in code.cells)
 
 
+@pytest.mark.parametrize(
+    "reads",
+    ["print(len(steps))", "for x in steps: print(x)", "n = len(steps)", "steps"],
+)
+def test_a_check_does_not_name_a_statement_that_only_reads(reads):
+    history = ["steps = []", reads, "def tick(own, heard=0): return len(steps)"]
+
+    code, _ = code_of_history(history, find(LAB))
+
+    assert not skipped_note(code, tick_check())
+
+
 @pytest.mark.slow
 @needs_sandbox
 def test_a_blank_written_answer_earns_nothing_without_a_decision(tmp_path):

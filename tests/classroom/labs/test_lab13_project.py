@@ -197,4 +197,4 @@ def test_view_gives_the_students_node_its_own_state(notebook: dict[str, Any]) ->
 
     looks = {name: look for frame in frames for name, look in frame.looks.items()}
 
-    assert looks["n00"].color == "runs the lookups"
+    assert looks["n00"].color == "found enough"

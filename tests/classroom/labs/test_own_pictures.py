@@ -116,7 +116,7 @@ LABS = {
     "lab9_volunteers": Expected(
         OWN_RUN,
         "without_the_ideas",
-        lambda picture: picture.badges("server") == ["121"],
+        lambda picture: picture.having("all units right") == {"n00"},
     ),
     "lab10_chain": Expected(
         OWN_RUN,
@@ -125,18 +125,18 @@ LABS = {
     ),
     "lab11_packets": Expected(
         OWN_RUN,
-        ("guarded", "query.cookie in (now, before)", "False"),
+        "trusts_the_address",
         lambda picture: len(picture.having("served")) == len(picture.looks) - 1,
     ),
     "lab12_break_it": Expected(
         OWN_RUN,
-        "counts_alone",
-        lambda picture: set(picture.badges("has a written value")) == {"10", "19"},
+        "does_not_wait",
+        lambda picture: picture.having("has a written value") == picture.looks.keys(),
     ),
     "lab13_project": Expected(
         OWN_RUN,
-        "without_the_ideas",
-        lambda picture: len(picture.having("queried in the last lookup")) >= 8,
+        "keeps_earlier_peers",
+        lambda picture: picture.badges("found enough") == ["30 of 30"],
     ),
 }
 

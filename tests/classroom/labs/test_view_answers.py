@@ -29,12 +29,10 @@ def solve(slug: str) -> tuple[dict[str, Any], dict[str, list[int]]]:
     return names, badges
 
 
-def test_ranks_show_how_many_sybils_are_closest_to_the_key() -> None:
+def test_a_rank_shows_how_many_sybils_are_closest_to_the_key() -> None:
     names, ranks = solve("lab7_sybil_eclipse")
 
-    del ranks["Sybil"]
-
-    assert min(map(min, ranks.values())) - 1 == names["answer_2"]
+    assert list(ranks.values()) == [[names["answer_2"] + 1]]
 
 
 def test_peers_show_their_uploads() -> None:
@@ -47,7 +45,7 @@ def test_peers_show_their_uploads() -> None:
 def test_server_shows_its_tasks_and_hosts_their_results() -> None:
     names, counts = solve("lab9_volunteers")
 
-    assert counts["server"] == [names["answer_1"]]
+    assert counts["all units right"] == [names["answer_1"]]
     assert sum(counts["wrong results"]) == names["answer_2"]
 
 

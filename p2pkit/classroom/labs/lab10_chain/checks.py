@@ -67,7 +67,7 @@ def makes_proof(subject: Subject, case: Case) -> Verdict:
             for leaves, index, path, _ in _proofs(case, count)
             if subject.call("make_proof", leaves, index) not in (path, tuple(path))
         ]
-        came = f"other lists for leaves {brief(wrong)}" if wrong else "these"
+        came = f"other lists for leaves {brief(wrong)}" if wrong else ""
         claim = f"each leaf of a tree of {count} has its proof"
         return ask(claim, not wrong, "the siblings, lowest first", came, hint)
 
@@ -408,6 +408,11 @@ def _branches(run: Run) -> dict[bytes, list[wire.Block]]:
     return branches
 
 
+def _best_tip(branches: dict[bytes, list[wire.Block]]) -> bytes:
+    """Return the tip of the branch with the most work."""
+    return max(branches, key=lambda x: sum(b.work for b in branches[x]), default=b"")
+
+
 def _shops_paid(branch: list[wire.Block]) -> list[str]:
     return [
         x.to for block in branch for x in block.payments if x.coin == DOUBLE_SPENT_COIN
@@ -417,7 +422,7 @@ def _shops_paid(branch: list[wire.Block]) -> list[str]:
 def _check_agreement(run: Run, *more: Finding) -> Verdict:
     """Check the nodes' tips against the blocks that were actually sent."""
     branches = _branches(run)
-    best = max(branches, key=lambda x: sum(b.work for b in branches[x]), default=b"")
+    best = _best_tip(branches)
     nodes = run.scenario.nodes
     there = sum(run.ask(number, "best") == best for number in range(nodes))
     spent = len(_shops_paid(branches.get(best, [])))
@@ -522,6 +527,12 @@ def own_run(subject: Subject, case: Case) -> Run:
             shops[name] = " and ".join(_shops_paid(branches[moved.tip])) or "no shop"
         color = colors.get(shops[name], "red")
         run.label(name, f"{shops[name]} paid", color, at_s, str(undone[name]))
+    end_s = max((at_s for at_s, _, _ in run.events(wire.Moved)), default=0.0)
+    best = _best_tip(branches)
+    for number, name in enumerate(run.names):
+        if run.ask(number, "best") != best:
+            state = "not on the branch with the most work"
+            run.label(name, state, "purple", end_s, str(undone[name]))
     return run
 
 

@@ -6,7 +6,13 @@ from typing import Any
 from msgspec.structs import asdict, replace
 
 from p2pkit.classroom.labs._runs import also_visible
-from p2pkit.classroom.labs.check import Case, check, deduction, essential, number_of
+from p2pkit.classroom.labs.check import (
+    Case,
+    answer_finding,
+    check,
+    deduction,
+    essential,
+)
 from p2pkit.classroom.labs.lab11_packets.codec import CODEC, ENTRY, HEADER, SPEC
 from p2pkit.classroom.labs.lab11_packets.traffic import at_server, attack, capture
 from p2pkit.classroom.labs.lab11_packets.wire import AGENTS, TXIDS, Peers, Query, Retry
@@ -333,12 +339,18 @@ def own_run(subject: Subject, case: Case) -> Run:
     victim = run.names[scenario.acts[0].node]
     run.roles = dict.fromkeys(run.names, "client")
     run.roles |= {server: "server", victim: "victim"}
+    for name in run.names[1:]:
+        run.label(name, "not served", "gray")
+    floods = 0  # responses with peers that the victim did not ask for
     for entry, is_forged in at_server(run):
-        if isinstance(entry.message, Retry) and not is_forged:
+        has_peers = isinstance(entry.message, Peers)
+        floods += has_peers and is_forged
+        if floods and entry.peer == victim:
+            run.label(victim, "flooded", "red", entry.at_s, str(floods))
+        elif has_peers:
+            run.label(entry.peer, "served", "green", entry.at_s)
+        elif isinstance(entry.message, Retry) and not is_forged:
             run.label(entry.peer, "asked to retry", "orange", entry.at_s)
-        elif isinstance(entry.message, Peers):
-            state = ("flooded", "red") if is_forged else ("served", "green")
-            run.label(entry.peer, *state, entry.at_s)
     return run
 
 
@@ -349,6 +361,7 @@ def asked_for(subject: Subject, case: Case) -> Verdict:
     victim = run.names[run.scenario.acts[0].node]
     real = [x for x, fake in at_server(run) if x.peer == victim and not fake]
     truth = sum(ETHERNET + IP + UDP + len(x.data) for x in real if x.way == "sent")
-    answer = number_of(subject, "answer_1")
-    hint = "which queries are its own?"
-    return _all_of(case, ask("`answer_1`", answer == truth, "bytes", answer, hint))
+    what = "the bytes of the responses that the victim asked for"
+    hint = "which queries are its own? Count whole frames, in bytes"
+    finding = answer_finding(subject, "answer_1", truth, 0, what, hint)
+    return Verdict((finding,), case.seed)

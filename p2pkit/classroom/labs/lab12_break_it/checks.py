@@ -2,6 +2,7 @@
 
 from collections.abc import Collection, Iterator, Mapping
 from itertools import chain, pairwise, product
+from math import inf
 from types import SimpleNamespace
 from typing import Any
 
@@ -331,7 +332,10 @@ def _repair(subject: Subject, case: Case) -> Verdict:
             if call.outcome != "ok" and call.node in majority
         ]
         report = checkers.linearizable(REGISTER)(SimpleNamespace(history=history))
-        safe = ask("linearizability", bool(report), "holds", report.detail or "holds")
+        has_pair = any(isinstance(call.result, list | tuple) for call in history)
+        hint = "return the value alone, not the version" if has_pair else ""
+        measured = report.detail or "holds"
+        safe = ask("linearizability", bool(report), "holds", measured, hint)
         live = ask("the majority's calls return", not stuck, "all", stuck or "all")
         if (verdict := verdict_on(run, essential((safe, live), 0, 1))).share < 1:
             return verdict
@@ -357,12 +361,37 @@ def own_run(subject: Subject, case: Case) -> Run:
     """Run the student's `Repaired`, and label each node with the value it stores."""
     run = play_whole(subject.protocol("Repaired", SPEC), _hostile(case["seed"], 0.0))
     (writer,), (alone,), _ = run.scenario.cuts[-1].groups
-    run.roles = {run.names[writer]: "interrupted writer", run.names[alone]: "cut off"}
-    for x in run.journal.of("sent", Reply):
-        counter, value = x.message.version
-        state = ("has a written value", "orange") if counter else ("initial", "gray")
-        run.label(x.node, *state, x.at_s, str(value))
+    run.roles = dict.fromkeys(run.names, "connected")  # the first role is drawn as dots
+    run.roles |= {run.names[writer]: "interrupted writer", run.names[alone]: "cut off"}
+    outdated_s = _outdated_reads(run)
+    for name in run.names:
+        run.label(name, "initial", "gray", badge="0")
+    badges = dict.fromkeys(run.names, "0")
+    for entry in run.journal.entries:
+        if entry.way == "sent" and isinstance(entry.message, Reply):
+            badges[entry.node] = str(entry.message.version[1])
+        badge = badges[entry.node]
+        if entry.at_s >= outdated_s.get(entry.node, inf):
+            run.label(
+                entry.node, "returned an outdated value", "red", entry.at_s, badge
+            )
+        elif badge != "0":
+            run.label(entry.node, "has a written value", "orange", entry.at_s, badge)
     return run
+
+
+def _outdated_reads(run: Run) -> dict[str, float]:
+    """Return when each node first read an older value than an earlier call returned."""
+    versions = (entry.message.version for entry in run.journal.of("sent", Reply))
+    by_value = {version[1]: version for version in versions}
+    calls = (call for call in history_of(run) if isinstance(call.result, int))
+    ended = [(call, by_value[call.result]) for call in calls if call.result in by_value]
+    outdated_s: dict[str, float] = {}
+    for (earlier, newer), (read, older) in product(ended, ended):
+        if read.verb == "read" and earlier.ended_s < read.began_s and older < newer:
+            name = run.names[read.node]
+            outdated_s[name] = min(read.ended_s, outdated_s.get(name, inf))
+    return outdated_s
 
 
 def _answers(subject: Subject, case: Case) -> Verdict:

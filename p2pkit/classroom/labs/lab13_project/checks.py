@@ -17,14 +17,14 @@ from p2pkit.classroom.labs.lab13_project.testbed import (
     program_port,
     where,
 )
-from p2pkit.core import Contact, RequestTimeout, format_address
+from p2pkit.core import Contact, LabError, RequestTimeout, format_address
 from p2pkit.core.driver import seeded
 from p2pkit.core.libraries import bencode
 from p2pkit.harness import Bands, Finding, Run, Subject, Verdict, apart, ask
 from p2pkit.harness.conformance.kademlia import KRPC, KrpcPeer
 from p2pkit.harness.conformance.rules import Deviation
 from p2pkit.protocols.kademlia import krpc
-from p2pkit.protocols.kademlia.messages import Error, Ping, Query, Reply
+from p2pkit.protocols.kademlia.messages import Error, GetPeers, Ping, Query, Reply
 
 NAMES = ("Node", "Hosted", "bencode", "bdecode")
 stage = partial(check, names=NAMES, kind="simulated", needs=("2.1",))
@@ -531,6 +531,7 @@ def withstands_attacks(subject: Subject, case: Case) -> Verdict:
 # Stage 9: a member of the network.
 
 LOOKUPS = 30
+MIN_FOUND = 0.9
 REFERENCE_BYTES = 1500
 """Sent per peer found, joining included. The solution: 1,197 to 1,571, 60 runs."""
 
@@ -554,7 +555,7 @@ def spends_little(subject: Subject, case: Case) -> Verdict:
         FINDS,
         successes,
         LOOKUPS,
-        0.9,
+        MIN_FOUND,
         "if 6.2 passes: does a lookup give up too early?",
     )
     spends = Finding(
@@ -570,7 +571,13 @@ def spends_little(subject: Subject, case: Case) -> Verdict:
 
 def own_run(subject: Subject, case: Case) -> Run:
     """Run the last stage in a smaller network, with the student's seed."""
-    bed, published, _ = _serve(subject, Case(case.parameters, case["seed"]))
+    bed, published, successes = _serve(subject, Case(case.parameters, case["seed"]))
+    if not any(isinstance(sent.message, GetPeers) for sent in bed.sent()):
+        reason = (
+            "your Node sent no get_peers query: this run needs its commands join and "
+            "get_peers, from stages 5 and 6"
+        )
+        raise LabError(reason)
     run = bed.run
     key = [*published][-1]
     run.roles[bed.node.name] = "your node"
@@ -580,6 +587,10 @@ def own_run(subject: Subject, case: Case) -> Run:
     for sent in bed.sent():
         if key_of(sent.message) == key and sent.peer in run.names:
             run.label(sent.peer, "queried in the last lookup", "blue", sent.at_s)
+    state = "found enough", "green"
+    if successes < MIN_FOUND * LOOKUPS:
+        state = "found too few", "red"
+    run.label(bed.node.name, *state, bed.sim.now(), f"{successes} of {LOOKUPS}")
     return run
 
 

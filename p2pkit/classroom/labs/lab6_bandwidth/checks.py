@@ -9,6 +9,7 @@ from p2pkit.classroom.labs import lab6_bandwidth
 from p2pkit.classroom.labs._advice import (
     SOCKETS_ADVICE,
     advice_needs,
+    only_if,
 )
 from p2pkit.classroom.labs._runs import (
     also_highest,
@@ -181,14 +182,14 @@ def layer_bytes_add_up(subject: Subject, case: Case) -> Verdict:
     numbers = [size for size in ledger.values() if isinstance(size, int)]
     closes = ask(
         "the lines add up to every byte of the capture, and the residue is 0",
-        sum(numbers) == total
-        and len(numbers) == len(ledger) >= len(LAYERS)
-        and sum(line.holds for line in lines) >= MIN_CORRECT_LINES,
-        f"{total:,} bytes",
-        f"{sum(numbers):,} bytes",
+        sum(numbers) == total and len(numbers) == len(ledger) >= len(LAYERS),
+        f"{total:,} bytes in {len(LAYERS)} lines",
+        f"{sum(numbers):,} bytes in {len(numbers)} lines",
         "each byte belongs to one line: is padding, or an empty segment, left out?",
         3.0,
     )
+    is_parsed = sum(line.holds for line in lines) >= MIN_CORRECT_LINES
+    closes = only_if(is_parsed, "most of the lines are wrong", closes)
     findings = [*lines, closes, deduction(again)]
     if all(finding.holds for finding in findings):  # or it would repeat a failure
         rng = seeded(case.seed, "odd")
@@ -212,7 +213,7 @@ def _check_ports_behind_options(
         "IP options do not change the addresses and ports",
         behind == without,
         f"as without options: {without}",
-        behind,
+        "" if behind == without else behind,
         "are the ports read at a fixed offset?",
     )
     return deduction(finding)
@@ -229,7 +230,7 @@ def _check_rare_ledger(subject: Subject, plain: list[BuiltFrame], rng: Rng) -> F
     truth = {layer: _layer_totals(rare)[layer] for layer in LAYERS}
     ledger = subject.call("ledger", [built.frame for built in rare])
     finding = ask(
-        "options and padding count in the lines of their layers",
+        "it is also right for the rare frames that `read_headers` reads right",
         ledger == truth,
         truth,
         ledger,
@@ -324,16 +325,25 @@ def _field_finding(
 def _check_parsed(
     subject: Subject, claim: str, frames: list[BuiltFrame], hint: str
 ) -> Finding:
-    right = 0
-    wrong = "all of them"
+    wrong = []
     for frame, truth in frames:
         parsed = subject.call("read_headers", frame)
-        if _same_lengths(parsed, truth) if truth else parsed is None:
-            right += 1
-        else:
-            wrong = f"{right} of {len(frames)}; for {frame[:40].hex()}...: {parsed}"
-    good = right == len(frames)
-    return ask(claim, good, f"{len(frames)} frames", wrong, hint)
+        if not (_same_lengths(parsed, truth) if truth else parsed is None):
+            wrong.append(f"for {frame[:40].hex()}...: {_describe_headers(parsed)}")
+    measured = _count_right(wrong, len(frames))
+    return ask(claim, not wrong, f"{len(frames)} frames", measured, hint)
+
+
+def _describe_headers(parsed: Any) -> str:
+    """Return a result of `read_headers` as text, with the size of its payload."""
+    if isinstance(parsed, dict) and isinstance(data := parsed.get("data"), bytes):
+        return str(parsed | {"data": f"{len(data):,} bytes"})
+    return f"{parsed!r:.200}"
+
+
+def _count_right(wrong: list[str], total: int) -> str:
+    """Return how many results are right, with the last one that is not."""
+    return f"{total - len(wrong)} of {total}; {wrong[-1]}" if wrong else "all of them"
 
 
 def _same_lengths(parsed: Any, truth: dict[str, Any]) -> bool:
@@ -428,11 +438,12 @@ def rejects_malformed(subject: Subject, case: Case) -> Verdict:
         _check_rejected(subject, f"{claim} raises ValueError", data)
         for claim, data in rows.items()
     )
+    gives_none = _kind_is_none(subject, [*cut, *strange, *mistyped])
     none = ask(
         "kind gives None for them, and if `y` or `q` is not a byte string",
-        _kind_is_none(subject, [*cut, *strange, *mistyped]),
+        gives_none,
         "None",
-        "something else, or an error",
+        "None" if gives_none else "something else, or an error",
         "catch the ValueError of bdecode in kind, and test the type of each value",
     )
     return Verdict(essential((*findings, none), 0, 1), case.seed)
@@ -463,19 +474,15 @@ def _random_value(rng: Rng, depth: int) -> Any:
 
 
 def _check_decoded(subject: Subject, claim: str, data: list[bytes]) -> Finding:
-    right = 0
-    wrong = "all of them"
+    wrong = []
     for payload in data:
         decoded = subject.call("bdecode", payload)
         # Compare reprs, not values: True must not pass for 1, nor str for bytes.
-        if repr(decoded) == repr(bdecode(payload)):
-            right += 1
-        else:
-            wrong = (
-                f"{right} of {len(data)}; {payload[:40]!r} became {str(decoded)[:60]}"
-            )
+        if repr(decoded) != repr(bdecode(payload)):
+            wrong.append(f"{payload[:40]!r} became {decoded!r:.60}")
     hint = "a value begins with i, l, d or a digit, and says itself where it ends"
-    return ask(claim, right == len(data), f"{len(data)} values", wrong, hint)
+    measured = _count_right(wrong, len(data))
+    return ask(claim, not wrong, f"{len(data)} values", measured, hint)
 
 
 def _kind_finding(name: str, kinds: list[Any], truth: list[str]) -> Finding:
@@ -483,12 +490,15 @@ def _kind_finding(name: str, kinds: list[Any], truth: list[str]) -> Finding:
     total = truth.count(name)
     right = sum(a == b == name for a, b in pairs)
     false = sum(a == name != b for a, b in pairs)
+    hint = "read the dictionary: y says what it is, and q which query"
+    if name.encode() in kinds:
+        hint = "return the name as text, not as bytes"
     return Finding(
         f"each {name!r} is named",
         float(right == total and not false),
         f"{total} datagrams",
         f"{right} of {total}, and {false} others",
-        "read the dictionary: y says what it is, and q which query",
+        hint,
     )
 
 
@@ -1020,13 +1030,17 @@ def overhead(subject: Subject, case: Case) -> Verdict:
     totals = _layer_totals(capture(case["dht_nodes"], case["seed"]))
     truth = 1 - totals["payload"] / totals.total()
     answer: Any = subject.value("answer_1")
-    near = (share := as_number(answer)) is not None and abs(share - truth) <= 0.002
+    share = as_number(answer)
+    near = share is not None and abs(share - truth) <= 0.002
+    hint = "`ledger(capture)` has the numbers"
+    if answer is not None and (share is None or share > 1):
+        hint = "write a quarter as the number 0.25"
     finding = ask(
         "answer_1: which share of all bytes is not payload",
         near,
         "a share between 0 and 1, right to two thousandths",
         _format_answer(answer),
-        "your ledger of lab6_bandwidth.own_capture(lab.parameters) has the numbers",
+        hint,
     )
     return Verdict((finding,), case["seed"])
 
@@ -1089,6 +1103,9 @@ def _check_exact(
 ) -> Verdict:
     answer = subject.value(name)
     right = (answer if isinstance(answer, str) else as_number(answer)) == truth
+    is_text = isinstance(truth, str)
+    if answer is not None and isinstance(answer, str) != is_text:
+        hint = "give text, as in the question" if is_text else "give a number"
     finding = ask(
         f"{name}: {what}",
         right,

@@ -10,6 +10,7 @@ from p2pkit.classroom.labs._advice import (
     SOCKETS_ADVICE,
     advice_needs,
     first_advice_only,
+    only_if,
 )
 from p2pkit.classroom.labs._repeatable import same_contents, same_run
 from p2pkit.classroom.labs._runs import (
@@ -19,7 +20,9 @@ from p2pkit.classroom.labs._runs import (
     verdict_on,
 )
 from p2pkit.classroom.labs.check import (
+    HALF_PERCENT,
     Case,
+    answer_finding,
     as_number,
     check,
     deduction,
@@ -134,13 +137,17 @@ def grinds_ids(subject: Subject, case: Case) -> Verdict:
             f"{len(names)} numbers, {len(set(valid))} of them distinct and in range",
             "does it take `slots` of the numbers 0 to `tries` - 1?",
         ),
-        ask(
-            "and those are the nearest to the key",
-            bool(valid) and nearer == len(set(valid)) - 1,
-            f"no other id is closer than the {slots} kept",
-            f"{nearer} ids are nearer than the farthest kept",
-            "rank all key pairs by the XOR of their ids with the key, smallest first",
-            2.0,
+        only_if(
+            valid,
+            "it returns no numbers of key pairs: does it return their ids?",
+            ask(
+                "and those are the nearest to the key",
+                nearer == len(set(valid)) - 1,
+                f"no other id is closer than the {slots} kept",
+                f"{nearer} ids are nearer than the farthest kept",
+                "rank all key pairs by the XOR of their ids with the key, lowest first",
+                2.0,
+            ),
         ),
         _check_second_key(subject, key, tries, names),
     )
@@ -529,20 +536,28 @@ def admits_honest_peers(subject: Subject, case: Case) -> Verdict:
     ]
     closed = kept[1] < FORGED / 2 or kept[2] < SAME_SUBNET / 2
     findings = (
-        ask(
-            "a contact whose id matches its address is admitted",
-            closed and kept[0] >= (1 - MAX_REJECTED) * HONEST,
-            f"at least {1 - MAX_REJECTED:.0%} of {HONEST} honest peers, and not all",
-            f"{kept[0]} of {HONEST}",
-            "does a rule reject honest contacts?",
+        only_if(
+            closed,
+            "it also admits most of the contacts that it must reject",
+            ask(
+                "a contact whose id matches its address is admitted",
+                kept[0] >= (1 - MAX_REJECTED) * HONEST,
+                f"at least {1 - MAX_REJECTED:.0%} of {HONEST} honest peers",
+                f"{kept[0]} of {HONEST}",
+                "does a rule reject honest contacts?",
+            ),
         ),
-        ask(
-            "a contact whose id does not match its address is rejected",
-            kept[1] == 0 < kept[0],
-            f"none of {FORGED}, while honest ones come in",
-            f"{kept[1]} of {FORGED}, and {kept[0]} honest ones",
-            "does the id equal the one derived from the contact's host?",
-            1.5,
+        only_if(
+            any(kept[:2]),
+            "it admits no honest contact either",
+            ask(
+                "a contact whose id does not match its address is rejected",
+                kept[1] == 0,
+                f"none of {FORGED}",
+                f"{kept[1]} of {FORGED}",
+                "does the id equal the one derived from the contact's host?",
+                1.5,
+            ),
         ),
         ask(
             "only the first contact of a /24 is admitted",
@@ -770,12 +785,16 @@ def _check_newcomers(subject: Subject, case: Case) -> Finding:
         pings += len(later)
         _answer(node, old, later)
     table = contacts_of(node, old, old)
-    finding = ask(
-        f"{len(new)} new contacts evict no responsive contact",
-        0 < pings <= 2 * len(new) and table == set(old),
-        f"{len(old)} old contacts, for a ping or two each time",
-        f"{len(table)} old contacts left, {pings} pings",
-        "leave the bucket as it is during the ping, and forget a rejected contact",
+    finding = only_if(
+        pings,
+        "it pings no contact",
+        ask(
+            f"{len(new)} new contacts evict no responsive contact",
+            pings <= 2 * len(new) and table == set(old),
+            f"{len(old)} old contacts, for a ping or two each time",
+            f"{len(table)} old contacts left, {pings} pings",
+            "leave the bucket as it is during the ping, and forget a rejected contact",
+        ),
     )
     return seen_in(node, finding)
 
@@ -906,13 +925,17 @@ def tries_disjoint_paths(subject: Subject, case: Case) -> Verdict:
             "another_way() returns contacts that are not in `asked`",
             2.0,
         ),
-        ask(
-            f"none is asked twice, on {DISJOINT} paths at most",
-            k < len(asked) == len(set(asked)) <= DISJOINT * k,
-            f"up to {DISJOINT * k} peers, once each",
-            f"{pluralize(len(asked), 'request')} to "
-            + pluralize(len(set(asked)), "peer"),
-            "leave out the contacts in `asked`",
+        only_if(
+            len(asked) > k,
+            "it tries only one path",
+            ask(
+                f"none is asked twice, on {DISJOINT} paths at most",
+                len(asked) == len(set(asked)) <= DISJOINT * k,
+                f"up to {DISJOINT * k} peers, once each",
+                f"{pluralize(len(asked), 'request')} to "
+                + pluralize(len(set(asked)), "peer"),
+                "leave out the contacts in `asked`",
+            ),
         ),
         ask(
             f"and each path begins with {k} peers, if there are so many",
@@ -1360,7 +1383,10 @@ def attacker_share(subject: Subject, case: Case) -> Verdict:
 def good_path_share(subject: Subject, case: Case) -> Verdict:
     bad = case["slots"] / (case["nodes"] + case["slots"])
     truth = 1 - (1 - (1 - bad) ** HOPS) ** PATHS
-    return near(subject, case, "answer_4", truth, "good")
+    what = "the probability that at least one path is clean"
+    hint = "use the formula of section 5, and write a quarter as 0.25"
+    finding = answer_finding(subject, "answer_4", truth, HALF_PERCENT, what, hint)
+    return Verdict((finding,), case["seed"])
 
 
 def _checked_own_attack(subject: Subject, case: Case) -> AttackRun:

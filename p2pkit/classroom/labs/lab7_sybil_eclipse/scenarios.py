@@ -317,9 +317,11 @@ def reads_overlay(run: Run, town: Town) -> Overlay:
 
 
 def with_labels(run: Run, town: Town) -> Run:
-    """Label the Sybils, the readers, and the ranks of the nodes closest to the key."""
-    order = sorted(town.ids, key=town.key.__xor__)[: 2 * len(town.intruders)]
-    ranks = {run.names[town.ids.index(x)]: f"no. {i}" for i, x in enumerate(order, 1)}
+    """Label the Sybils, the readers, and the rank of the closest honest node."""
+    gaps = [node_id ^ town.key for node_id in town.ids]
+    gap = min(gaps[: town.honest])
+    # Its neighbors in the view are Sybils, which more badges would cover.
+    ranks = {run.names[gaps.index(gap)]: f"no. {sorted(gaps).index(gap) + 1}"}
     run.roles.update(dict.fromkeys(run.names[town.honest :], "attacker"))
     for name in run.names:
         state, color = ("Sybil", "red") if name in run.roles else ("honest", "gray")

@@ -11,6 +11,7 @@ from p2pkit.classroom.labs._advice import (
     SOCKETS_ADVICE,
     advice_needs,
     first_advice_only,
+    only_if,
 )
 from p2pkit.classroom.labs._deadlines import MAX_LATE_SHARE
 from p2pkit.classroom.labs._repeatable import same_run
@@ -175,7 +176,8 @@ def _is_solved(run: Run) -> bool:
 def _describe_progress(run: Run) -> str:
     accepted = [event for _, _, event in run.events(Accepted)]
     wrong = sum(event.value != event.unit**2 for event in accepted)
-    return f"{len(accepted)} units accepted, {wrong} of them wrong"
+    config: Any = run.scenario.config
+    return f"{len(accepted)} of {config.units} units accepted, {wrong} of them wrong"
 
 
 def _run_scenario(subject: Subject, name: str, scenario: Scenario) -> Run:
@@ -240,12 +242,16 @@ def accepts_on_quorum(subject: Subject, case: Case) -> Verdict:
             f"first {split}, then {healed}",
             "count the votes for this value, and not all votes",
         ),
-        ask(
-            "a unit is decided once",
-            bool(enough) and not more,
-            "nothing more after the quorum",
-            more,
-            "is the unit already decided?" if more else "",
+        only_if(
+            enough,
+            "it did not decide the unit at its quorum",
+            ask(
+                "a unit is decided once",
+                not more,
+                "nothing more after the quorum",
+                more,
+                "is the unit already decided?",
+            ),
         ),
         _check_units_at_once(subject, case),
     )
@@ -297,7 +303,11 @@ def counts_fairly(subject: Subject, case: Case) -> Verdict:
     is_awake = bool(repeated + _send_results(node, 1, range(1, quorum), 13))
     no_vote = "a host that was not assigned the unit has no vote"
     findings = tuple(
-        ask(claim, is_awake and not events, "no decision yet", events, advice)
+        only_if(
+            is_awake,
+            "it does not decide with a full quorum either",
+            ask(claim, not events, "no decision yet", events, advice),
+        )
         for claim, events, advice in (
             ("a repeated result is one vote", repeated, "keep votes by host"),
             (no_vote, unasked, "was this host ever given the unit?"),
@@ -482,12 +492,16 @@ def reissues_tasks(subject: Subject, case: Case) -> Verdict:
             else "does a timer end each wait after `self.config.deadline_s`?",
             2.0,
         ),
-        ask(
-            "its late result still counts",
-            bool(due) and late == [Accepted(0, 70)],
-            "Accepted(0, 70), after a new copy went out",
-            late,
-            "a missed deadline does not undo the assignment" if due else "",
+        only_if(
+            due,
+            "no new copy went out",
+            ask(
+                "its late result still counts",
+                late == [Accepted(0, 70)],
+                "Accepted(0, 70), after a new copy went out",
+                late,
+                "a missed deadline does not undo the assignment",
+            ),
         ),
         _check_no_idle_host(subject, case, with_deadlines=True),
         _check_own_deadlines(subject, case),
@@ -690,10 +704,11 @@ ANSWERS = ("answer_1", "answer_2", "answer_3", *PLANNER_DEPS)
 
 
 def own_run(subject: Subject, case: Case) -> Run:
-    """Run the student's `Planner`; the view shows each host's behavior and results."""
+    """Run the student's `Planner`; the view shows each host, and how the work ends."""
     run = _run_scenario(subject, "Planner", project_scenario(case, case["seed"]))
     looks = dict.fromkeys(run.names, ("honest", "green"))
-    looks[run.names[0]] = "server", "blue"
+    server = run.names[0]
+    looks[server] = "server", "blue"
     looks |= {run.names[i]: LOOKS[kind] for i, kind in enumerate(FAULTY_HOSTS, 1)}
     for name, look in looks.items():
         run.label(name, *look, badge="0")
@@ -702,6 +717,11 @@ def own_run(subject: Subject, case: Case) -> Run:
         name = entry.node if isinstance(entry.message, Task) else entry.peer
         counts[name] += 1
         run.label(name, *looks[name], entry.at_s, str(counts[name]))
+    end_s = max((entry.at_s for entry in run.journal.entries), default=0.0)
+    if _is_solved(run):
+        run.label(server, "all units right", "cyan", end_s, str(counts[server]))
+    elif _has_ended(run):
+        run.label(server, "no quorum for a unit", "orange", end_s, str(counts[server]))
     return run
 
 

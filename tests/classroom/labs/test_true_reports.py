@@ -1,0 +1,88 @@
+"""For common mistakes, each line of a report agrees with what the code did."""
+
+import pytest
+
+from p2pkit.classroom.lab_files.verify import CellEdit, WrongAnswer, apply_wrong_answer
+from p2pkit.classroom.labs import LabSession, find
+from p2pkit.classroom.labs.check_report import CheckReport
+from p2pkit.core import LabError
+from p2pkit.harness import LocalSubject
+from tests.classroom.labs.solutions import COURSE
+from tests.classroom.labs.solved_classes import names_of
+
+pytestmark = pytest.mark.slow
+
+
+def names_with(slug, *edits):
+    """Return the names of a solution with edits: a cell, its old and its new text."""
+    wrong = WrongAnswer("", {}, tuple(CellEdit(x, new, old) for x, old, new in edits))
+    return names_of(apply_wrong_answer(COURSE.source(slug), wrong))
+
+
+def report(slug, check_id, names):
+    verdict = LabSession(find(slug), names)._examine(check_id)
+    return CheckReport(find(slug)[check_id], verdict, 0.0)
+
+
+def test_a_requirement_with_nothing_to_observe_is_reported_as_not_tested():
+    slug = "lab5_failure_detection"
+    names = names_with(slug, ("heartbeat", "self.ctx.send(peer, Beat())", "pass"))
+
+    silent = report(slug, "1.1", names)
+
+    assert silent.verdict.share == 0
+    for text in repr(silent), silent._repr_html_():
+        assert "not tested: no member is declared dead before the timeout" in text
+        assert "reason: it sends no heartbeat" in text
+        assert "0 are down" not in text
+
+
+def test_a_passed_requirement_of_the_solution_quotes_no_error():
+    slug = "lab6_bandwidth"
+
+    assert "an error" not in repr(report(slug, "2.3", names_with(slug)))
+
+
+def test_a_peer_that_remembers_no_liar_is_not_said_to_remember_all():
+    slug = "lab8_swarm"
+    test = "hash_of(piece.data) != self.config.hashes[piece.number]"
+
+    text = repr(report(slug, "2.1", names_with(slug, ("taker", test, "False"))))
+
+    assert "met: ties are broken at random" in text
+    assert "is remembered" not in text
+
+
+@pytest.mark.parametrize(
+    ("slug", "check_id", "answer", "text"),
+    [
+        ("lab6_bandwidth", "6.1", {"answer_1": 24.2}, "a quarter as the number 0.25"),
+        ("lab6_bandwidth", "6.2", {"answer_2": b"reply"}, "give text"),
+        ("lab6_bandwidth", "6.4", {"answer_4": "815"}, "give a number"),
+        ("lab7_sybil_eclipse", "8.4", {"answer_4": "97%"}, "the text '97%' in place"),
+        ("lab11_packets", "6.1", {"answer_1": [90]}, "type list in place of a number"),
+    ],
+)
+def test_an_answer_of_another_type_or_unit_gets_a_hint(slug, check_id, answer, text):
+    assert text in repr(report(slug, check_id, answer))
+
+
+def test_members_that_bury_a_live_one_are_drawn_so():
+    slug = "lab5_failure_detection"
+    hasty = names_with(slug, ("swim", "self.config.suspicion_s", "0.1"))
+
+    def states(names):
+        run = LabSession(find(slug), names, ticket="ada").run()
+        return {x.color for x in run.playback().graph().graph["scene"].looks.values()}
+
+    assert "declared a live member dead" in states(hasty)
+    assert "declared a live member dead" not in states(names_with(slug))
+
+
+def test_the_run_of_a_node_without_lookups_names_the_missing_stages():
+    lab = find("lab13_project")
+    names = names_with(lab.slug)
+    names["Node"].on_command = lambda *_: None
+
+    with pytest.raises(LabError, match="stages 5 and 6"):
+        lab.experiment(LocalSubject(names), lab.case("9.2", "generic"))
