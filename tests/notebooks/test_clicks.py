@@ -142,10 +142,10 @@ def _(reader):
     reader.until(lambda: len(reader.cluster.trace.of(Fetched)) == 7)
 
 
-@follows("case5", "*Play*")
+@follows("case5", "*Play*", "*Add*", "*Get*")
 def _(reader):
-    reader.act("n02", "Add")
     reader.play()
+    reader.act("n02", "Add")
     reader.sees(".p2p-history", "n02 added")
     reader.act("n03", "Get")
     reader.sees(".p2p-history", "n03 fetched")
@@ -169,7 +169,7 @@ def _(reader):
     assert not reader.tab.locator(".p2p-history .p2p-error").count()
 
 
-@follows("case9", "*Heal*", "*Partition…*", "*Split*", "*Mine*")
+@follows("case9", "*Heal*", "*Partition…*", "*Split*", "*Mine*", "*Clear*")
 def _(reader):
     def tips():
         return {one.inspect()["tip"] for one in reader.cluster}
@@ -187,6 +187,7 @@ def _(reader):
     reader.press("Heal")
     reader.play("16")
     reader.until(lambda: common not in tips())
+    reader.press("Clear")
     assert len(tips()) == 2
 
 
