@@ -1,4 +1,4 @@
-"""Files on disk: decoding text, replacing a file atomically, and locking."""
+"""Files on disk: recognizing archives, decoding text, replacing a file, and locking."""
 
 import errno
 import json
@@ -14,6 +14,15 @@ LOCK_SUFFIX = ".p2pkit-lock"
 _NO_LOCKS = (errno.ENOLCK, errno.ENOSYS, errno.ENOTSUP, errno.EOPNOTSUPP)
 """The errors of a file system that has no locks, such as some network shares."""
 
+MAGICS = {
+    b"PK\3\4": "zip", b"BZh": "bzip2", b"7z\xbc\xaf": "7-Zip", b"\xfd7zX": "xz",
+    b"(\xb5/\xfd": "zstd", b'\4"M\x18': "lz4",
+}  # fmt: skip
+"""Magic numbers of unsupported compression formats; gzip is supported."""
+
+TAR_MAGIC_OFFSET = 257
+TAR_MAGIC = b"ustar"
+
 
 def decode_text(data: bytes, errors: str = "strict") -> str:
     """Decode UTF-8, UTF-16 or UTF-32, with or without a byte-order mark.
@@ -21,6 +30,19 @@ def decode_text(data: bytes, errors: str = "strict") -> str:
     Raises `UnicodeDecodeError` for any other text, which does not name its encoding.
     """
     return data.decode(json.detect_encoding(data), errors)
+
+
+def archive_format(data: bytes) -> str:
+    """Return the archive or compression format of a file; empty if it has none.
+
+    Examples
+    --------
+    >>> archive_format(b"BZh91AY&SY"), archive_format(b"ann bob")
+    ('bzip2', '')
+    """
+    if data[TAR_MAGIC_OFFSET : TAR_MAGIC_OFFSET + len(TAR_MAGIC)] == TAR_MAGIC:
+        return "tar"
+    return next((name for begin, name in MAGICS.items() if data.startswith(begin)), "")
 
 
 def normalize_newlines(text: str) -> str:

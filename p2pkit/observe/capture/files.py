@@ -21,10 +21,10 @@ import numpy as np
 from numpy.typing import NDArray
 
 from p2pkit.core import CaptureError
+from p2pkit.core._files import archive_format
 from p2pkit.observe.capture.contents import read_contents
 from p2pkit.observe.capture.pcapng import INTERFACE, NAMES, PACKET, RING_BLOCK, SECTION
 from p2pkit.observe.capture.ring import BLOCK_HEAD, BLOCK_HEAD_AT, PACKET_HEAD
-from p2pkit.observe.inputs.tables import archive_format
 
 Bytes = NDArray[np.uint8]
 Ints = NDArray[np.int64]

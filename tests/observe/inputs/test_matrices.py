@@ -79,7 +79,9 @@ def test_generated_edge_lists_with_titles_are_no_matrices(read, weights):
 
 @pytest.mark.parametrize("side", ["top", "left"])
 def test_a_matrix_numbered_on_one_side_is_read_after_either_advice(read, side):
-    with pytest.raises(P2PError, match=r"without labels; write labels both on top"):
+    with pytest.raises(
+        P2PError, match=r"without labels, or have the same labels on top"
+    ):
         read(labeled(RING, "1234", side))
 
     assert edges(read(labeled(RING, "1234", "both"))) == edges(nx.cycle_graph("1234"))
@@ -89,7 +91,7 @@ def test_a_matrix_numbered_on_one_side_is_read_after_either_advice(read, side):
 def test_a_list_that_resembles_a_matrix_is_read_with_its_format(read):
     lines = ["1 2 3", "0 1 2", "1 0 3", "2 3 0"]
 
-    with pytest.raises(P2PError, match='format="edges"'):
+    with pytest.raises(P2PError, match="format= for a list"):
         read(lines)
     assert edges(read(lines, format="edges")) == edges(nx.path_graph(4))
 
@@ -98,7 +100,7 @@ def test_a_list_that_resembles_a_matrix_is_read_with_its_format(read):
 def test_header_decides_about_a_border_that_counts_up_after_a_zero(read, form):
     lines = labeled(RING, "1234", "both", corner="0")
 
-    with pytest.raises(P2PError, match="header=True or header=False"):
+    with pytest.raises(P2PError, match=r"(?s)header=True .*or: .*header=False"):
         read(lines, format=form)
     assert edges(read(lines, format=form, header=True)) == edges(nx.cycle_graph("1234"))
     assert edges(read(lines, format=form, header=False)) == edges(nx.wheel_graph(5))
@@ -119,20 +121,47 @@ def test_an_adjacency_list_may_begin_with_a_hub_that_counts_up(read):
     assert edges(read(["0 1 2 3", "1 0", "2 0", "3 0"])) == edges(nx.star_graph(3))
 
 
+@pytest.mark.parametrize("side", ["none", "top", "left", "both"])
 @pytest.mark.parametrize(
-    ("rows", "count", "is_warned"),
+    ("rows", "cause"),
     [
-        (["0 2 999 6", "2 0 1 999", "999 1 0 4", "6 999 4 0"], 6, True),
-        (["0 2 999 6", "2 0 1 7", "999 1 0 4", "6 7 4 0"], 6, False),
-        (["0 2 999 0", "2 0 1 999", "999 1 0 4", "0 999 4 0"], 5, False),
-        (["0 5 5 5", "5 0 5 5", "5 5 0 5", "5 5 5 0"], 6, False),
+        (["0 2 999 6", "2 0 1 999", "999 1 0 4", "6 999 4 0"], "999, .* 4 edges"),
+        (["0 2 50 6", "2 0 1 7", "50 1 0 4", "6 7 4 0"], "50, .* 5 edges"),
+        (["99 2 99 6", "2 99 1 7", "99 1 99 4", "6 7 4 99"], "99, .* 5 edges"),
     ],
-    ids=["placeholder", "one pair", "incomplete", "equal costs"],
 )
-def test_warns_of_a_cost_that_may_mean_no_link(read, caplog, rows, count, is_warned):
+def test_a_full_matrix_of_costs_needs_its_format(read, rows, cause, side):
+    lines = labeled(rows, "abcd", side)
+
+    with pytest.raises(P2PError, match=f'cost, {cause}.*format="matrix".* 6 edges'):
+        read(lines)
+    assert read(lines, format="matrix").number_of_edges() == 6
+
+
+@pytest.mark.parametrize(
+    ("rows", "count"),
+    [
+        (["0 2 999 0", "2 0 1 999", "999 1 0 4", "0 999 4 0"], 5),
+        (["0 5 5 5", "5 0 5 5", "5 5 0 5", "5 5 5 0"], 6),
+    ],
+    ids=["incomplete", "equal costs"],
+)
+def test_other_costs_are_edges(read, rows, count):
     assert read(rows).number_of_edges() == count
-    assert ("2 pairs have its largest cost, 999:" in caplog.text) == is_warned
-    assert len(caplog.records) == is_warned
+
+
+def test_labels_that_count_up_do_not_name_the_ends_of_edges(read):
+    labels = ["node1", "node2", "node3", "node4"]
+
+    for side in ("top", "both"):
+        assert edges(read(labeled(RING, labels, side))) == edges(nx.cycle_graph(labels))
+
+
+def test_matrix_market_above_the_limit_is_refused(read):
+    banner = "%%MatrixMarket matrix coordinate pattern symmetric"
+
+    with pytest.raises(P2PError, match="the limit is 500,000 rows"):
+        read([banner, "600000 600000 1", "600000 1"])
 
 
 @pytest.mark.parametrize(
@@ -169,7 +198,7 @@ def test_dense_matrix_market_is_read_after_saving_it_as_sparse(tmp_path):
 def test_costs_that_count_up_after_inf_are_not_taken_for_labels(read):
     lines = ["inf 1 2 3", "1 inf 5 inf", "2 5 inf 4", "3 inf 4 inf"]
 
-    with pytest.raises(P2PError, match="header=True or header=False"):
+    with pytest.raises(P2PError, match=r"(?s)header=True .*or: .*header=False"):
         read(lines)
     assert edges(read(lines, header=False)) == edges(
         nx.Graph([(0, 1), (0, 2), (0, 3), (1, 2), (2, 3)])
@@ -180,24 +209,19 @@ def test_costs_that_count_up_after_inf_are_not_taken_for_labels(read):
 def test_two_costs_that_count_up_are_not_taken_for_labels(read, mark):
     lines = [f"{mark},1,2", f"1,{mark},12", f"2,12,{mark}"]
 
-    with pytest.raises(P2PError, match="header=True or header=False"):
+    with pytest.raises(P2PError, match=r"(?s)header=True .*or: .*header=False"):
         read(lines)
-    assert edges(read(lines, header=False)) == edges(nx.cycle_graph(3))
+    assert edges(read(lines, header=False, format="matrix")) == edges(nx.cycle_graph(3))
 
 
-@pytest.mark.parametrize(
-    ("title", "side", "separator"),
-    [
-        ("Link costs", "both", ","),
-        ("Link costs", "left", ","),
-        ("Link costs", "none", " "),
-        ("Costs of our four links", "both", " "),
-    ],
-)
-def test_a_title_above_a_matrix_is_named(read, title, side, separator):
+@pytest.mark.parametrize("title", ["Link costs", "Costs of our four links"])
+@pytest.mark.parametrize("separator", [",", " "])
+def test_a_title_is_skipped_above_labels_and_named_otherwise(read, title, separator):
     rows = [row.replace(" ", separator) for row in RING]
-    lines = labeled(rows, ["oslo", "bern", "riga", "lima"], side, separator=separator)
+    labels = ["oslo", "bern", "riga", "lima"]
 
-    with pytest.raises(P2PError, match=rf"line 1 \('{title}'\) may be a title"):
-        read([title, *lines])
-    assert read(lines).number_of_edges() == 4
+    graph = read([title, *labeled(rows, labels, "both", separator=separator)])
+
+    assert edges(graph) == edges(nx.cycle_graph(labels))
+    with pytest.raises(P2PError, match="title"):
+        read([title, *rows])

@@ -1,9 +1,11 @@
-"""Numbers in an adjacency list are read as the nodes that they are, or reported."""
+"""What an adjacency list holds is read as the nodes that it names, or refused."""
 
 import networkx as nx
+import numpy as np
 import pandas as pd
 import pytest
 
+from p2pkit.core import P2PError
 from p2pkit.observe import read_topology
 
 
@@ -23,7 +25,7 @@ def edges(graph):
 
 @pytest.mark.parametrize("seed", range(3))
 @pytest.mark.parametrize("lists_leaves", [False, True])
-def test_a_table_that_pandas_padded_gives_the_graph(read, caplog, seed, lists_leaves):
+def test_a_table_that_pandas_padded_gives_the_graph(read, seed, lists_leaves):
     graph = nx.barabasi_albert_graph(12, 1, seed)
     nodes = [node for node in graph if lists_leaves or graph.degree[node] > 1]
     frame = pd.DataFrame([pd.Series([node, *graph[node]]) for node in nodes])
@@ -38,30 +40,18 @@ def test_a_table_that_pandas_padded_gives_the_graph(read, caplog, seed, lists_le
         frame.to_string(**bare),
     ):
         assert edges(read(text, format="adjacency")) == edges(graph), text
-    assert not caplog.records
 
 
 @pytest.mark.parametrize(
     "text",
     ["1,0,2.0\n2,1,", "0 1 NaN\n1 0 2.0", "0,,1.0\n1,0.0,2.0\n2,1.0,", "1: 0.0 2.0"],
 )
-def test_padding_is_not_taken_for_weights(read, caplog, text):
+def test_padding_is_not_taken_for_weights(read, text):
     assert edges(read(text, format="adjacency")) == edges(nx.path_graph(3))
-    assert not caplog.records
 
 
-@pytest.mark.parametrize(
-    ("text", "names"),
-    [
-        ("1.0 2.0 3.0\n2.0 3.0", ["1.0", "2.0", "3.0"]),
-        ("1: 1.0 1.1\n2: 1", ["1", "2", "1.0", "1.1"]),
-        ("lib: 1.0 2.0", ["lib", "1.0", "2.0"]),
-        ("1: 2.0 3.0\n2.0: 1", ["1", "2.0", "3.0"]),
-        ("0 1 2.0 2 7.0\n1 0 2.0", ["0", "1", "2.0", "2", "7.0"]),
-    ],
-)
-def test_other_names_keep_their_decimals(read, text, names):
-    assert list(read(text, format="adjacency")) == names
+def test_numbers_keep_their_decimals_if_one_is_a_fraction(read):
+    assert list(read("1.0: 1.1 2.0\n1.1: 2.0")) == ["1.0", "1.1", "2.0"]
 
 
 @pytest.mark.parametrize(
@@ -84,11 +74,56 @@ def test_other_names_keep_their_decimals(read, text, names):
         "1: 2 3.0, 3 4.0\n2: 3 1.0\n3: 4 2.0",
     ],
 )
-def test_warns_once_of_weights_that_become_nodes(read, caplog, text):
-    read(text)
+def test_weights_never_become_nodes(read, text):
+    with pytest.raises(P2PError, match="weight"):
+        read(text)
 
-    (warning,) = caplog.messages
-    assert "cannot hold weights" in warning
+
+@pytest.mark.parametrize("entry", ["{}({})", "{} {}", "{}:{}", "({}, {})"])
+@pytest.mark.parametrize("name", [str, "n{}".format])
+def test_weights_that_the_file_confirms_are_refused_despite_the_format(
+    read, name, entry
+):
+    graph = nx.petersen_graph()
+    lines = [
+        f"{name(a)}: " + " ".join(entry.format(name(b), (a + b) % 7) for b in graph[a])
+        for a in graph
+    ]
+
+    with pytest.raises(P2PError, match=r"weight.*write an edge list"):
+        read("\n".join(lines), format="adjacency")
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "New York: Boston, Reno\nBoston: Los Angeles",
+        "New York: Boston Reno\nBoston: Los Angeles\nLos Angeles:\nReno:",
+        'node,neighbors\nNew York,"Boston,Reno"\nBoston,Los Angeles',
+    ],
+)
+def test_a_neighbor_keeps_its_space(read, text):
+    cities = ["Reno", "New York", "Boston", "Los Angeles"]
+
+    assert edges(read(text)) == edges(nx.path_graph(cities))
+
+
+@pytest.mark.parametrize("first", ["New York", "Reno"])
+def test_a_cell_that_may_be_one_name_or_two_is_refused(read, first):
+    with pytest.raises(
+        P2PError, match=r"'Los Angeles' in line 3 .* one name or several"
+    ):
+        read(f"node,neighbors\n{first},Boston\nBoston,Los Angeles")
+
+
+@pytest.mark.parametrize("container", [list, tuple, set, np.array])
+def test_numpy_integers_are_numbers(read, container):
+    graph = nx.lollipop_graph(3, 2)
+    lists = [container(np.array(list(graph[node]))) for node in graph]
+    frame = pd.DataFrame({"node": list(graph), "neighbors": lists})
+
+    assert edges(read_topology(frame)) == edges(graph)
+    assert edges(read(frame.to_csv())) == edges(graph)
 
 
 @pytest.mark.parametrize(
@@ -104,10 +139,11 @@ def test_warns_once_of_weights_that_become_nodes(read, caplog, text):
         "Lv (2002): Pastry (2001), Chord (2001)",
     ],
 )
-def test_a_plain_list_gets_no_warning(read, caplog, text):
-    read(text)
+def test_numbers_in_names_are_no_weights(read, text):
+    lists = [line.split(": ") for line in text.splitlines()]
+    pairs = [(node, other) for node, others in lists for other in others.split(", ")]
 
-    assert not caplog.records
+    assert edges(read(text)) == edges(nx.Graph(pairs))
 
 
 @pytest.mark.parametrize(

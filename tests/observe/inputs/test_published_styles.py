@@ -69,7 +69,6 @@ def test_names_between_spaces_may_contain_a_separator(saved, names, weight, opti
         "Hub,+UT1 Alton,+UT2 7\nHub,+UT1 Brook,+UT3 4\n",
         "hub Paris,FR 3\nhub Lyon,FR 4\nhub Rome,IT 5\n",
         "Paris,FR hub 0.5\nLyon,FR hub 0.5\n",
-        "from to ms\nhub Paris,FR 3\nhub Lyon,FR 4\n",
     ],
 )
 def test_rejects_a_file_that_fits_two_separators(saved, text, options):
@@ -102,7 +101,7 @@ def test_reads_a_star_whose_separator_is_clear(saved, text, names):
     ],
 )
 def test_rejects_names_with_commas_around_an_arrow(saved, text, options):
-    with pytest.raises(P2PError, match="separated by ',' or by an arrow"):
+    with pytest.raises(P2PError, match=r"-> .* for one end of an edge"):
         read_topology(saved(text), header=False, **options)
 
 
@@ -176,17 +175,17 @@ def test_error_names_what_is_wrong_in_a_matrix(saved, old, new, why):
 
 
 def test_rejects_blank_entries_between_spaces(saved):
-    with pytest.raises(P2PError, match="spaces do not show which"):
+    with pytest.raises(P2PError, match="has 3 entries, but there are 4 columns"):
         read_topology(saved(matrix("", " ", top=True, left=True)))
 
 
 def test_header_decides_whether_numbers_around_a_matrix_are_labels(saved):
     path = saved(",5,7,9\n5,,3,4\n7,3,,6\n9,4,6,\n")
 
-    with pytest.raises(P2PError, match="header=True or header=False"):
+    with pytest.raises(P2PError, match=r"(?s)header=True .*or: .*header=False"):
         read_topology(path)
-    assert list(read_topology(path, header=True)) == ["5", "7", "9"]
-    assert list(read_topology(path, header=False)) == ["0", "1", "2", "3"]
+    assert list(read_topology(path, header=True, format="matrix")) == ["5", "7", "9"]
+    assert list(read_topology(path, header=False, format="matrix")) == list("0123")
 
 
 def test_churn_trace_with_only_counts_of_zero_has_no_session(saved):

@@ -52,6 +52,7 @@ def read(tmp_path):
         ),
         events("", lambda t, n, up: f"{1772618400000 + t * 1000} {n} {event_name(up)}"),
         events("t,peer,online", lambda t, n, up: f"{t},{n},{up}"),
+        events("t,peer,online", lambda t, n, up: f"{t},{n},{up:.1f}"),
         events("t,peer,offline", lambda t, n, up: f"{t},{n},{not up}"),
         events("", lambda t, n, up: f"2024-05-01T12:00:{t:02}Z {n} {event_name(up)}"),
         events("", lambda t, n, up: f"2024-05-01 12:00:{t:02} {n} {event_name(up)}"),
@@ -84,6 +85,7 @@ def test_distinguishes_numeric_node_ids_from_times(read):
 
 def test_session_without_end_time_is_infinite(read):
     assert read("node,start,end\nann,3,").sessions == (("ann", 3, inf),)
+    assert read("ann,3,\nbob,2,9").sessions == (("ann", 3, inf), ("bob", 2, 9))
 
 
 def test_reads_data_frame_with_dates_and_summarizes_it():
@@ -125,7 +127,7 @@ def test_ambiguous_churn_trace_requires_an_explicit_option(read, text, options):
 @pytest.mark.parametrize(
     ("text", "cause"),
     [
-        ("ann 0 5\nbob 2", "line 2 .* is not a node with a start and an end"),
+        ("ann 0 5\nbob 2", "line 2 .* lacks a start or an end"),
         ("ann 0 5\n\nbob x 9", "'x' in line 3 .* is not a time"),
         ("ann 0 50\nann 10 60", "overlap"),
         ("# nothing", "there is no event or session"),
@@ -137,7 +139,8 @@ def test_ambiguous_churn_trace_requires_an_explicit_option(read, text, options):
         ("time,node,event\n#DIV/0!,a,join\n2,a,leave", "'#DIV/0!' in line 2"),
         ("1 ann leave\n2 Ann join", "'ann' and 'Ann' may be the same node"),
         ("# times in ms\n1000 a leave", "mentions 'ms'"),
-        ("node,0,1,2,3\na,1,1,0,1", "header that names no times"),
+        ("node,0,1,2,3\na,1,1,0,1", "header without times"),
+        ("node from (ms) to (ms)\na 1 2", "more words than the rows"),
         ("node,outage_start,outage_end\na,1,2", "describes outages"),
         ("node,start_ms,duration\na,1000,2", "the duration has no unit"),
         ("node,start,end\na,5,2024-05-01", "mixes numbers .* and dates"),

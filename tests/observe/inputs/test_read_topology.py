@@ -3,6 +3,7 @@
 import gzip
 import json
 import random
+import re
 from itertools import permutations
 
 import networkx as nx
@@ -53,9 +54,10 @@ def edges(graph):
         "peer_a,peer_b\nann,bob\nbob,cid",
         "sep=;\nOur lab;;\nExported: today\n\nkind;to;from\nx;bob;ann\ny;cid;bob",
         "# time src dst\n17 ann bob\n18 bob cid",
-        "```\n| from | to |\n|---|---|\n| ann | bob |\n| bob | cid |\n```",
+        "| from | to |\n|---|---|\n| ann | bob |\n| bob | cid |",
         "ann bob {}\nbob cid {'weight': 3, 'since': 2001}\n",
-        "('ann', 'bob')\n('bob', 'cid')",
+        '["ann", "bob"]\n["bob", "cid"]',
+        "# columns: (source, target) (lat, lon)\nann\tbob\t(1, 2)\nbob\tcid\t(3, 4)",
         "ann -> bob\nbob -> cid",
         '"ann" "bob"\n"bob" "cid"',
         "ann ann\nann bob\nbob cid\nbob cid\n",
@@ -140,7 +142,7 @@ def test_library_output_is_read_correctly_or_rejected(read, name, seed):
         try:
             assert edges(read(text)) == edges(graph), text
         except P2PError as error:
-            assert "read_topology" in str(error)  # noqa: PT017  # it names the option
+            assert re.search("format=|header=|no edge", str(error))  # noqa: PT017
             refused += 1
     assert refused <= 5
 
@@ -155,6 +157,7 @@ def test_library_output_is_read_correctly_or_rejected(read, name, seed):
         ("0,a,b\n1,b,c\n2,c,d", {"columns": (1, 2)}, "ab bc cd"),
         ("n,x,y\n7,a,b\n8,b,c", {"columns": ("x", "y")}, "ab bc"),
         ("0 2 0\n0 0 3\n0 0 0", {"format": "matrix"}, "01 12"),
+        ("4 3\n1 2 9\n2 3 9\n3 4 9", {"header": True}, "12 23 34"),
         ("3 2\n0 1\n1 2", {"header": True}, "01 12"),
         ('{"h": ["a", "b"]}', {"format": "adjacency"}, "ha hb"),
         ('[{"x": "a", "y": "b"}]', {"columns": ("x", "y")}, "ab"),
@@ -173,7 +176,6 @@ def test_ambiguous_topology_file_requires_an_explicit_option(
 @pytest.mark.parametrize(
     "text",
     [
-        "4 3\n1 2 9\n2 3 9\n3 4 9",
         "u v w\n1 2 9\n2 3 9\n3 4 9",
         "%%MatrixMarket matrix coordinate pattern symmetric\n4 4 3\n2 1\n3 2\n4 3",
         "1.000000e+00 2.000000e+00\n2.000000e+00 3.000000e+00\n3.0 4.0",
@@ -192,18 +194,23 @@ def test_reads_numbered_nodes(read, text):
         ('a,b\nb,"a,c"\nc,b', "looks like a list of nodes"),
         ('source,target\na,"b\nb,c', "line 2 opens a quote"),
         ("source,target\na,#b\n#b,c", "line 3 may be a comment"),
-        ("No,A,B\n1,1,2\n2,2,3\n3,3,4\n4,1,4", "cannot tell how the columns"),
+        ("No,A,B\n1,1,2\n2,2,3\n3,3,4\n4,1,4", r"\nor: .*columns=\(1, 2\)"),
         ("1 A\n2 B\n#\n1 2", "declare nodes"),
         ("ann bob\nbob cid\n2 edges", "line 3 .* does not look like"),
         ("source,target\na,b;c\nb,d", "looks like a list of nodes"),
         ("source,target,connected\na,b,1\nb,c,0", "denies some edges"),
         ('{"0": [0, 1, 0], "1": [1, 0, 1], "2": [0, 1, 0]}', "repeat"),
-        ('[["who", "whom"], ["a", "b"], ["b", "c"]]', "may be titles"),
-        ("id,label\n1,ann\n2,bob", "cannot tell how the columns"),
+        ('[["who", "whom"], ["a", "b"], ["b", "c"]]', "may be a header"),
+        ("id,label\n1,ann\n2,bob", "no name is in both columns"),
+        ("```\nann bob\nbob cid\n```", r"line 1 \('```'\) lacks one end"),
+        ("('ann', 'bob')\n('bob', 'cid')", "line 1 .* lacks one end"),
+        ('("ann", "bob")\n("ann", "cid")', "for one end of an edge"),
+        ("Our lab\nann: bob\nbob: cid", "line 1 has no colon"),
+        ("Lab\nann\tbob\nbob\tann\tcid\ncid", r"\nor: line 1 .* may be a title"),
         ("# nothing\n", "there is no edge"),
         ("graph G {\n  ann -- bob;\n}", "DOT is not read"),
         ("<graphml><graph></graphml>", "mismatched tag"),
-        ('{"nodes": [{"id": "a"}], "edges": [["a", "b"]]}', "do not list them"),
+        ('{"nodes": [{"id": "a"}], "edges": [["a", "b"]]}', "which the nodes lack"),
         ('{"name": "lab", "size": 3}', "not a list of neighbors"),
         ('[{"source": "a", "target": ', "not valid JSON"),
         (b"\xe9 a\nb c", "save it as UTF-8"),
@@ -212,7 +219,7 @@ def test_reads_numbered_nodes(read, text):
             "[" * 100_000 + "]" * 100_000, "nested too deeply", id="deep JSON"
         ),
         pytest.param("graph [" + "a [" * 9000, "nested too deeply", id="deep GML"),
-        pytest.param("a b\n" * (MAX_ROWS + 1), "the limit is 500,000 rows", id="rows"),
+        pytest.param("a b\n" * 2 * MAX_ROWS, "the limit is 500,000 rows", id="rows"),
     ],
 )
 def test_errors_name_the_file_and_the_cause(read, content, cause):
@@ -236,7 +243,7 @@ def test_a_huge_file_is_refused_without_being_read(tmp_path):
     with (tmp_path / "huge").open("wb") as file:
         file.truncate(1000 * MAX_FILE_BYTES)
 
-    with pytest.raises(P2PError, match="exceeds the limit of 32 MiB"):
+    with pytest.raises(P2PError, match="is larger than 32 MiB"):
         read_topology(tmp_path / "huge")
 
 
@@ -303,6 +310,43 @@ def test_gexf_is_read_whatever_else_it_describes(graph, node, edge, tmp_path):
     )
 
     assert list(read_topology(path).edges) == [("ann", "bob"), ("bob", "cid")]
+
+
+def graphml_group(name, mark, inner):
+    return f'<node id="{name}" {mark}><graph>{inner}</graph></node>'
+
+
+@pytest.mark.parametrize(
+    "mark", ["", 'yfiles.foldertype="folder"', 'yfiles.foldertype="group"']
+)
+def test_graphml_groups_give_their_nodes_and_edges_but_no_boxes(read, mark):
+    rack = '<node id="bob"/><node id="cid"/><edge source="bob" target="cid"/>'
+    site = '<node id="ann"/>' + graphml_group("rack", mark, rack)
+
+    graph = read(
+        '<graphml xmlns="http://graphml.graphdrawing.org/xmlns"><graph>'
+        f'{graphml_group("site", mark, site)}<node id="alone"/>'
+        '<edge source="ann" target="bob"/></graph></graphml>'
+    )
+
+    assert sorted(graph) == ["alone", "ann", "bob", "cid"]
+    assert edges(graph) == edges(CLEAN)
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        '<gexf><graph><nodes><node id="box"><nodes><node id="a"/></nodes></node>'
+        '<node id="b"/></nodes><edges><edge source="a" target="b"/></edges>'
+        "</graph></gexf>",
+        '<gexf><graph><nodes><node id="box"/><node id="a" pid="box"/><node id="b"/>'
+        '</nodes><edges><edge source="a" target="b"/></edges></graph></gexf>',
+        'graph [ node [ id 0 label "box" isGroup 1 ] node [ id 1 label "a" gid 0 ]'
+        ' node [ id 2 label "b" ] edge [ source 1 target 2 ] ]',
+    ],
+)
+def test_the_boxes_of_other_formats_are_no_nodes(read, text):
+    assert list(read(text)) == ["a", "b"]
 
 
 def test_gexf_nodes_are_named_by_their_name_attribute(tmp_path):

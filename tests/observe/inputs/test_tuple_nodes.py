@@ -49,10 +49,11 @@ def test_a_tuple_is_one_name(path, graph, write):
 
 @pytest.mark.parametrize("graph", [*GRAPHS.values(), nx.petersen_graph()])
 @pytest.mark.parametrize("data", [False, True])
-def test_printed_edges_give_the_graph(path, graph, data):
+def test_refuses_printed_edges(path, graph, data):
     path.write_text("\n".join(map(str, graph.edges(data=data))))
 
-    assert edges(read_topology(path)) == edges(graph)
+    with pytest.raises(P2PError, match="lacks one end of an edge"):
+        read_topology(path)
 
 
 @each_graph
@@ -64,21 +65,19 @@ def test_refuses_a_multiline_adjacency_list(path, graph, form):
         read_topology(path, format=form)
 
 
-@pytest.mark.parametrize(
-    ("text", "cause"),
-    [
-        ("(0, 1), (1, 2)\n(1, 2), (2, 3)\n", "may be one edge or two"),
-        ("(0, 0, 0): (1, 0, 0)\n(1, 0, 0): (1, 1, 0)\n", "may be one edge or two"),
-        ("(0, 0)->(1, 0)\n(1, 0)->(1, 1)\n", "may be one edge or two"),
-        ("('a', (0, 1))\n('a', (0, 2))\n", "only a part of a name"),
-        ("a (0, 1) {}\na (0, 2) {}\nb (0, 1) {}\n", "only a part of a name"),
-    ],
-)
-def test_refuses_tuples_that_are_not_names_for_certain(path, text, cause):
-    path.write_text(text)
+@pytest.mark.parametrize("mark", [", ", ": ", "->", " -- "])
+def test_tuples_are_names_beside_any_separator(path, mark):
+    graph = nx.grid_2d_graph(2, 3)
+    path.write_text("\n".join(f"{a}{mark}{b}" for a, b in graph.edges))
 
-    with pytest.raises(P2PError, match=cause):
-        read_topology(path, format="edges")
+    assert edges(read_topology(path)) == edges(graph)
+
+
+def test_refuses_tuples_that_may_be_edges(path):
+    path.write_text("(0, 1) (1, 2)\n(2, 3) (3, 0)\n")
+
+    with pytest.raises(P2PError, match="no name is in both columns"):
+        read_topology(path)
 
 
 def test_other_cells_keep_their_parentheses(path):
@@ -95,21 +94,6 @@ def test_a_name_may_have_an_open_parenthesis(path):
     assert list(read_topology(path)) == ["AS1 (Lev", "AS2 (Co)", "AS3"]
 
 
-@pytest.mark.parametrize(
-    "text",
-    [
-        "(0, 1)\n(1, 2)\n",
-        "(0, 1),\n(1, 2),\n",
-        "(0, 1) {'at': (3, 4)}\n(1, 2) {}\n",
-        "# (5, 6) (6, 7)\n(0, 1)\n(1, 2)\n",
-    ],
-)
-def test_a_lone_tuple_is_an_edge(path, text):
-    path.write_text(text)
-
-    assert edges(read_topology(path)) == edges(nx.path_graph(3))
-
-
 def test_a_name_in_quotes_is_the_same_node(path):
     path.write_text('(0, 0),(0, 1)\n"(0, 1)","(0, 2)"\n')
 
@@ -120,7 +104,7 @@ def test_a_name_in_quotes_is_the_same_node(path):
     "names",
     [
         ["(DE) Ulm", "Linz", "Metz (FR)"],
-        ["(O'Neil) gw", "(a) (b) c", "z (1)"],
+        ["(O'Neil) gw", "(a) (b) c", "z (x)"],
         ["(DE) Ulm", "(AT) Linz (3)", "Metz (FR)"],
     ],
 )
@@ -129,7 +113,6 @@ def test_a_name_in_quotes_is_the_same_node(path):
     [
         "source,target\n{0},{2}\n{2},{1}\n{1},{0}\n",
         "source\ttarget\n{0}\t{2}\n{1}\t{2}\n{0}\t{1}\n",
-        '("{0}", "{2}")\n("{1}", "{2}")\n("{0}", "{1}")\n',
         "{0}: {1}, {2}\n{1}: {0}, {2}\n",
         'node,neighbors\n{0},"{1};{2}"\n{1},"[{0}, {2}]"\n',
     ],
@@ -163,8 +146,7 @@ def test_a_name_keeps_a_parenthesis_at_the_end_of_a_line(path, template, names):
             {"columns": (0, 2)},
             [("(0, 0)", "(0, 1)"), ("(0, 1)", "(1, 1)")],
         ),
-        (" (0,0),(1,0)\n", {}, [("(0,0)", "(1,0)")]),
-        ('("a) x", "b")\n("b", "c")\n', {}, [("a) x", "b"), ("b", "c")]),
+        (" (0,0),(1,0)\n", {"format": "edges"}, [("(0,0)", "(1,0)")]),
     ],
 )
 def test_a_table_whose_cells_are_clear_is_read_as_it_is(path, text, options, expected):

@@ -1,0 +1,154 @@
+"""Adjacency lists: each row names a node and its neighbors, and holds no weights.
+
+A neighbor that starts a row is a node for certain. Any other may also be a weight, or
+a part of a name.
+"""
+
+import re
+from collections.abc import Iterator, Sequence
+
+from p2pkit.observe.inputs import edge_headers, edges, tables
+from p2pkit.observe.inputs.edge_matrices import resembles_matrix
+from p2pkit.observe.inputs.edges import Options, Reading, kind_of, kinds_of
+from p2pkit.observe.inputs.tables import FormatError, Row, Table, are_numbers
+
+_LIST = re.compile(rf"""{tables.GROUP}|\[.*".*\]|\{{[^{{}}]*\}}""")
+_COMMAS = str.maketrans(";|", ",,")
+_NUMBER = re.compile(r"(?<![\w.-])\d+(\.\d+)?(?![\d.])")
+
+
+def parse_adjacency_list(table: Table, options: Options) -> Iterator[Reading]:
+    """Yield the graph in a column of neighbors, or in rows of a node and neighbors."""
+    rows = table.rows
+    if not options.form and edge_headers.endpoint_columns(table.titles):
+        return
+    if column := edge_headers.neighbors_column(table.titles):
+        rows, doubt = _split_neighbors(table, column)
+    elif options.form or _may_be_lists(table):
+        doubt = "" if options.form else _doubt_about_rows(table)
+    else:
+        return
+    names = edges.plain_names({cell for row in rows for cell in row.cells})
+    lists = []
+    for row in rows:
+        node, *others = row.cells
+        if not node:
+            raise FormatError(f"{row} names no node: add one, or delete the line")
+        present = (cell for cell in others if cell not in ("", "NaN", "nan"))
+        lists.append([names[cell] for cell in (node, *present)])
+    if column or not doubt:
+        doubt = _doubt_about_weights(rows, lists) or doubt
+    pairs = ((node, other) for node, *others in lists for other in others)
+    graph = edges.edges_of("adjacency list", pairs, (node for node, *_ in lists))
+    yield Reading(graph, 'format="adjacency"', doubt, is_proven=not doubt)
+
+
+def _may_be_lists(table: Table) -> bool:
+    """Return whether each row has its own node, and what follows may be nodes."""
+    rows = table.rows
+    if all(len(row.cells) == 2 for row in rows) or len(table.values(0)) < len(rows):
+        return False
+    if table.titles[:1] == ("",) or edge_headers.has_weights(table, 2):
+        return False
+    if not _doubt_about_rows(table):
+        return True
+    if resembles_matrix(table) or any(len({*r.cells}) < len(r.cells) for r in rows):
+        return False
+    extra = {cell for row in rows for cell in row.cells[2:]}
+    return edges.may_be_nodes(extra, table.values(0, 1))
+
+
+def _doubt_about_rows(table: Table) -> str:
+    """Say why rows that nothing marks as lists may be another form."""
+    lists = {row.cells[0]: set(row.cells[1:]) for row in table.rows}
+    for row in table.rows:
+        if leaves := set(row.cells[1:]).difference(lists):
+            return f"{min(leaves)[:60]!r} in {row} starts no row"
+        if len(set(row.cells[1:])) < len(row.cells) - 1:
+            return f"{row} repeats a neighbor"
+    top = table.rows[0]
+    is_alone = len(top.cells) == 1 and top.cells[0] not in set().union(*lists.values())
+    is_text = " " in top.cells[0] or kind_of(top.cells[0]) == "word"
+    if is_alone and is_text and all(c.line > top.line for c in table.comments):
+        return f"{top} may be a title"
+    is_mutual = all(a != b and a in lists[b] for a in lists for b in lists[a])
+    is_ragged = len(set(map(len, lists.values()))) > 1
+    is_sure = is_mutual or is_ragged or not are_numbers(lists)
+    return "" if is_sure else "its numbers may be weights"
+
+
+def _split_neighbors(table: Table, column: int) -> tuple[list[Row], str]:
+    """Return rows of a node and its neighbors, and any doubt about the spaces."""
+    end = None if column == len(table.titles) - 1 else column + 1
+    nodes = table.values(column - 1)
+    outlines = {_outline(node) for node in nodes if not node.isalnum()}
+    texts = {}
+    for cell in {cell for row in table.rows for cell in row.cells[column:end]} - nodes:
+        is_enclosed = _LIST.fullmatch(cell.translate(_COMMAS))
+        is_list = is_enclosed and _outline(cell) not in outlines
+        text = cell[1:-1] if is_list else cell.removeprefix("set()")
+        texts[cell] = tables.hide_enclosed(text).translate(_COMMAS)
+    has_more_cells = table.width() > len(table.titles)
+    has_commas = has_more_cells or any("," in text for text in texts.values())
+    has_spaced_nodes = any(" " in tables.hide_enclosed(node) for node in nodes)
+    words_in = {cell: tables.split_cells(text, " ") for cell, text in texts.items()}
+    spaced = (word for words in words_in.values() if words[1:] for word in words)
+    spaces_separate = any(w in nodes or kind_of(w) != "word" for w in spaced)
+    rows = []
+    doubt = ""
+    for row in table.rows:
+        others: list[str] = []
+        for cell in row.cells[column:end]:
+            names = tables.split_cells(texts[cell], ",") if cell in texts else [cell]
+            words = words_in.get(cell, [])
+            if len(names) == 1 < len(words) and names[0] not in nodes:
+                is_sure = has_commas and nodes.isdisjoint(words)
+                if nodes.issuperset(words) or not (has_commas or has_spaced_nodes):
+                    names = words
+                    is_sure = spaces_separate or table.separator == ":"
+                if not (is_sure or doubt):
+                    doubt = f"{cell[:60]!r} in {row} may be one name or several"
+                    doubt += ": put commas between several, or give one its own row"
+            others += filter(None, names)
+        rows.append(Row(row.line, (row.cell(column - 1), *others)))
+    return rows, doubt
+
+
+def _doubt_about_weights(rows: Sequence[Row], lists: Sequence[list[str]]) -> str:
+    """Say which neighbor may be a weight; raise if the rest of the file confirms it."""
+    nodes = {node for node, *_ in lists}
+    odd = {cell for row in rows for cell in row.cells[1::2]}
+    even = {cell for row in rows for cell in row.cells[2::2]}
+    is_paired = even and all(len(row.cells) % 2 for row in rows) and are_numbers(even)
+    are_unlike = odd <= nodes or kinds_of(odd).isdisjoint(kinds_of(even))
+    is_paired = is_paired and are_unlike and "NaN" not in even
+    weighted = {
+        (node, others[n], others[n + 1])
+        for node, *others in (lists if is_paired else ())
+        for n in range(0, len(others) - 1, 2)
+    }
+    is_mirrored = all((b, a, weight) in weighted for a, b, weight in weighted)
+    if is_paired and (is_mirrored or "fraction" in kinds_of(even) - kinds_of(odd)):
+        raise FormatError(f"{rows[0]} and the others hold weights: write an edge list")
+    if odd <= nodes and even <= nodes:
+        return ""
+    outlines = set(map(_outline, nodes))
+    are_numbered = all("".join(names[1:]).isdecimal() for names in lists if names[1:])
+    doubt = ""
+    for row, names in zip(rows, lists, strict=True):
+        for name in (name for name in names[1:] if name not in nodes):
+            cause = f"{name[:60]!r} in {row} may be a weight, or hold one"
+            is_like = are_numbered or _outline(name) in outlines
+            starts = [] if is_like else [at.start() for at in _NUMBER.finditer(name)]
+            stems = {name[:start].strip(" ,:=(['\"") for start in starts}
+            if stems & nodes or (is_paired and "" in stems) or name == "{}":
+                raise FormatError(f"{cause}: write an edge list, or give it a row")
+            has_number = starts and kind_of(name) != "address"
+            if has_number or is_paired or (len(nodes) < len(rows) and even):
+                doubt = doubt or cause
+    return doubt
+
+
+def _outline(name: str) -> str:
+    """Return a name's punctuation, with ``a`` for a word and ``0`` for a number."""
+    return re.sub(r"\w+", lambda word: "0" if word[0].isdecimal() else "a", name)
