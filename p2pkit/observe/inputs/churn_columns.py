@@ -4,7 +4,6 @@ import re
 from collections import defaultdict
 from collections.abc import Mapping
 from itertools import pairwise, permutations
-from operator import itemgetter
 
 from p2pkit.observe.inputs import tables
 from p2pkit.observe.inputs.churn_times import DATE, UNITS_S
@@ -122,8 +121,8 @@ def _with_joined_dates(trace: Table) -> Table:
     return trace._replace(rows=rows)
 
 
-def _title_roles(trace: Table, online: object) -> dict[str, int]:
-    """Return the roles that the titles name; raise if two columns fit the same one."""
+def _candidates(trace: Table, online: object) -> defaultdict[str, list[int]]:
+    """Return the columns whose titles suit each role; the rest have no role."""
     states = [
         column
         for column, cell in enumerate(trace.rows[0].cells)
@@ -144,7 +143,13 @@ def _title_roles(trace: Table, online: object) -> dict[str, int]:
                 "nodes were online, or leave and join events"
             )
         candidates[role].append(column)
-    if candidates["duration"] and not (events or candidates["start"]):
+    return candidates
+
+
+def _title_roles(trace: Table, online: object) -> dict[str, int]:
+    """Return the roles that the titles name; raise if two columns fit the same one."""
+    candidates = _candidates(trace, online)
+    if candidates["duration"] and not (candidates["event"] or candidates["start"]):
         candidates["start"] = candidates["time"]
     nodes = candidates["node"] or candidates[""]
     # A plain "id" numbers the rows if there is a column such as "peer".
@@ -157,7 +162,7 @@ def _title_roles(trace: Table, online: object) -> dict[str, int]:
             raise FormatError(f"the {role} may be in {choices}; {COLUMNS_HINT}")
         if role in (*layout, "event") and columns:
             roles[role] = columns[0]
-    return dict(sorted(roles.items(), key=itemgetter(1)))
+    return roles
 
 
 def _event_columns(trace: Table) -> list[int]:

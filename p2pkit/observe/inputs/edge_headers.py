@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 from p2pkit.observe.inputs import tables
 from p2pkit.observe.inputs.edges import Options, kind_of, kinds_of
-from p2pkit.observe.inputs.tables import FormatError, Table, are_numbers, words_of
+from p2pkit.observe.inputs.tables import FormatError, Row, Table, are_numbers, words_of
 
 ENDPOINT_TITLES = (
     ("source", "target"), ("source", "destination"), ("source", "dest"),
@@ -50,12 +50,16 @@ def with_header(table: Table, options: Options) -> Table:
         if above.values(ends[0]) & names:
             raise FormatError(f"{row} is a header, but edges stand above it")
         return titled
+    return _by_comment(table, options, wanted) or _by_content(table, options.header)
+
+
+def _by_comment(table: Table, options: Options, wanted: set[str]) -> Table | None:
     comment = table.last_comment()
     ends = _titled_ends(comment, wanted)
     is_plain = all(word[:1].isalpha() and word[-1] not in ":,." for word in comment)
     is_aligned = len(comment) == len(table.rows[0].cells) and not options.header
     if not (ends and is_aligned and (wanted or is_plain)):
-        return _by_content(table, options.header)
+        return None
     if wanted or max(ends) < 2 or table.shared(*ends[:2]) > table.shared(0, 1):
         return table._replace(titles=comment)
     raise FormatError(
@@ -112,24 +116,28 @@ def _by_content(table: Table, header: bool | None) -> Table:
     titled = table._replace(rows=rest, titles=first.cells)
     if not rest or len(first.cells) == 1:
         return table
-    has_untitled_index = not first.cells[0] and all(row.cells[0] for row in rest)
+    has_untitled_index = not first.cells[0] and "" not in titled.values(0)
     names_weights = has_weights(titled, 2) and are_numbers(titled.values(2))
     if has_untitled_index or names_weights or (header and not start):
         return titled
     *sizes, count = first.cells
-    if count == str(len(rest)) != "1" and len(set(sizes)) == 1:
-        ids = titled.values(0, 1).union(sizes)
-        if all(map(str.isdecimal, ids)) and int(sizes[0]) == max(map(int, ids)):
-            raise FormatError(f"{first} may count the nodes and edges: {HEADER_HINT}")
+    ids = titled.values(0, 1).union(sizes) if count == str(len(rest)) != "1" else {""}
+    if all(map(str.isdecimal, ids)) and set(sizes) == {max(ids, key=int)}:
+        raise FormatError(f"{first} may count the nodes and edges: {HEADER_HINT}")
     if any(name in row.cells for row in rest for name in first.cells[:2]):
         return table._replace(rows=table.rows[start:]) if header else table
-    is_aligned = first.width == rest[0].width
+    return titled if header or _stands_out(first, titled) else table
+
+
+def _stands_out(first: Row, titled: Table) -> bool:
+    """Return whether a row's cells are unlike those below; raise if it is unclear."""
+    is_aligned = first.width == titled.rows[0].width
     columns = [
         (kind_of(cell), kinds_of(titled.values(column)))
         for column, cell in enumerate(first.cells[:20] if is_aligned else ())
     ]
-    if header or any(top == "word" and ks and top not in ks for top, ks in columns):
-        return titled
+    if any(top == "word" and kinds and top not in kinds for top, kinds in columns):
+        return True
     if any(top != "word" and kinds == {top} for top, kinds in columns):
-        return table
+        return False
     raise FormatError(f"{first} may be a header, a title or an edge: {HEADER_HINT}")

@@ -1,6 +1,7 @@
 """Graphs in JSON, as networkx, D3, Cytoscape, pandas and Maelstrom write them."""
 
 from collections.abc import Mapping, Sequence
+from itertools import chain
 from typing import Any
 
 from p2pkit.core.errors import brief
@@ -23,9 +24,6 @@ def edges_in_json(value: Any, options: Options) -> Edges:
         return _parse_list(value, options)
     if not isinstance(value, dict) or not value:
         raise FormatError(f"{brief(value)} is not a graph: give a list of edges")
-    titled = options._replace(header=True)
-    if isinstance(value.get("columns"), list) and "data" in value:  # pandas, "split"
-        return _parse_list([value["columns"], *value["data"]], titled)
     if "nodes" in value and isinstance(value.get("adjacency"), list):  # networkx
         lists = zip(value["nodes"], value["adjacency"], strict=True)
         neighbors = {_name(node["id"]): others for node, others in lists}
@@ -37,19 +35,27 @@ def edges_in_json(value: Any, options: Options) -> Edges:
             listed = next((value[key] for key in NODE_LISTS if key in value), None)
             return edges if listed is None else _with_nodes(listed, edges)
     for key in WRAPPER_KEYS:
-        if _holds_a_graph(value.get(key)):
+        if "columns" not in value and _holds_a_graph(value.get(key)):
             return edges_in_json(value[key], options)
-    members = list(value.values())
-    if all(isinstance(member, dict | list) for member in members):  # pandas' tables
-        series = [[*m.values()] if isinstance(m, dict) else m for m in members]
-        if all(isinstance(m, dict) and list(m) == list(value) for m in members):
-            rows = [[key, *cells] for key, cells in zip(value, series, strict=True)]
-            return _parse_list([["", *value], *rows], titled)
-        are_titles = value.keys().isdisjoint(str(key) for m in members for key in m)
-        if are_titles and (options.columns or endpoint_columns(list(value))):
-            rows = list(map(list, zip(*series, strict=True)))
-            return _parse_list([list(value), *rows], titled)
+    if rows := _pandas_rows(value, options):
+        return _parse_list(rows, options._replace(header=True))
     return _parse_adjacency(value, is_stated=options.form == "adjacency")
+
+
+def _pandas_rows(value: dict[str, Any], options: Options) -> list[list[Any]]:
+    """Return the titles and rows of a table that ``to_json`` wrote; empty if none."""
+    if isinstance(value.get("columns"), list) and "data" in value:
+        return [value["columns"], *value["data"]]
+    members = list(value.values())
+    if not all(isinstance(member, dict | list) for member in members):
+        return []
+    series = [[*m.values()] if isinstance(m, dict) else m for m in members]
+    if all(isinstance(m, dict) and list(m) == list(value) for m in members):
+        return [["", *value], *map(list, zip(value, *series, strict=True))]
+    are_titles = value.keys().isdisjoint(map(str, chain.from_iterable(members)))
+    if are_titles and (options.columns or endpoint_columns(list(value))):
+        return [list(value), *map(list, zip(*series, strict=True))]
+    return []
 
 
 def _holds_a_graph(value: Any) -> bool:
@@ -62,53 +68,48 @@ def _holds_a_graph(value: Any) -> bool:
 def _parse_list(items: list[Any], options: Options) -> Edges:
     """Read a list of objects, or of lists, which are the rows of a table."""
     require_size(len(items), 0)
-    if items and all(isinstance(item, dict) for item in items):
+    if set(map(type, items)) == {dict}:
         return _parse_records(items, options)
-    if not all(isinstance(item, list) for item in items):
+    if set(map(type, items)) != {list}:
         raise FormatError(f"expected a list of pairs or of objects, not {brief(items)}")
     # networkx adds attributes to an edge, and a tuple as a name has become a list.
     rows = [[_name(c) for c in item if not isinstance(c, dict)] for item in items]
-    links = {(node, other) for node, row in enumerate(rows) for other in row}
-    is_mutual = links and all(a != b and (b, a) in links for a, b in links)
-    is_by_index = is_mutual and not (options.form or options.columns)
-    are_pairs = is_by_index and all(len(row) == 2 for row in rows)
-    if are_pairs and set(map(frozenset, rows)) != set(map(frozenset, links)):
-        raise FormatError(
-            'the pairs may be edges or neighbors by index: pass format="edges" or '
-            '"adjacency" to read_topology'
-        )
-    if is_by_index or options.form == "adjacency":
+    if options.form == "adjacency":
         return _parse_adjacency(dict(enumerate(rows)), is_stated=True)
-    has_words = len(rows) > 2 and all(str(cell).isalpha() for cell in rows[0])
-    may_have_titles = has_words or (rows and endpoint_columns(list(map(str, rows[0]))))
+    if not (options.form or options.columns) and _are_neighbors_by_index(rows):
+        raise FormatError("the lists may be edges or neighbors by index: pass format=")
+    first = list(map(str, rows[0]))
+    may_have_titles = endpoint_columns(first) or (rows[2:] and "".join(first).isalpha())
     if options.header is None and not may_have_titles and not options.columns:
         options = options._replace(header=False)
     return edges_in_table(table_from(rows), options)
 
 
+def _are_neighbors_by_index(rows: list[list[Any]]) -> bool:
+    links = {(node, other) for node, row in enumerate(rows) for other in row}
+    return bool(links) and all(a != b and (b, a) in links for a, b in links)
+
+
 def _parse_records(items: list[dict[str, Any]], options: Options) -> Edges:
     """Read objects that are edges, nodes with neighbors, or Cytoscape's elements."""
-    is_wrapped = all(isinstance(item.get("data"), dict) for item in items)
-    is_cytoscape = is_wrapped and not endpoint_columns(list(items[-1]))
-    records = [item["data"] for item in items] if is_cytoscape else items
-    nodes = [r for r in records if is_cytoscape and not endpoint_columns(list(r))]
+    nodes = []
+    records = items
+    if isinstance(items[-1].get("data"), dict) and not endpoint_columns([*items[-1]]):
+        elements = [item["data"] for item in items]
+        nodes = [fields for fields in elements if not endpoint_columns(list(fields))]
+        records = [f for f in elements if endpoint_columns(list(f))] or elements
     key = next((key for key in records[0] if key.lower() in NEIGHBOR_WORDS), "")
     for name_key in ("id", "node", "name", "peer") if key else ():
-        if all(name_key in record for record in records):
+        if name_key in records[0]:
             lists = {_name(r[name_key]): r.get(key, []) for r in records}
             return _parse_adjacency(lists, is_stated=True)
-    if nodes:
-        records = [record for record in records if endpoint_columns(list(record))]
     table = tables.table_of_records(
         [{k: _name(v) for k, v in r.items()} for r in records]
     )
-    keys = table.rows[0].cells if records else ()
+    keys = table.rows[0].cells
     ends = options.columns or endpoint_columns(keys)
     if not ends:
-        raise FormatError(
-            f"cannot tell which of the keys {brief(keys)} are nodes: pass columns= to "
-            "read_topology"
-        )
+        raise FormatError(f"none of the keys {brief(keys)} is an end: pass columns=")
     edges = edges_in_table(table, Options(columns=ends, header=True))
     return _with_nodes(nodes, edges) if nodes else edges
 
@@ -160,7 +161,7 @@ def _with_nodes(listed: Any, edges: Edges) -> Edges:
         if all(key in node for node in nodes)
     ]
     for ids in (*choices, list(map(str, range(len(nodes))))):  # D3 links by position
-        if len(set(ids)) == len(nodes) and set(ids).issuperset(edges.names):
+        if len(set(ids)) == len(set(ids).union(edges.names)) == len(nodes):
             break
     else:
         unknown = sorted(set(edges.names).difference(*choices[:1]))

@@ -4,12 +4,7 @@ import re
 from collections.abc import Iterator
 from operator import itemgetter
 
-from p2pkit.observe.inputs import edges
-from p2pkit.observe.inputs.edge_headers import (
-    endpoint_columns,
-    has_weights,
-    neighbors_column,
-)
+from p2pkit.observe.inputs import edge_headers, edges
 from p2pkit.observe.inputs.edge_matrices import resembles_matrix
 from p2pkit.observe.inputs.edges import ARROW, ATTRIBUTES, Options, Reading, kinds_of
 from p2pkit.observe.inputs.tables import FormatError, Table, are_numbers, similar_names
@@ -22,19 +17,17 @@ _NO_NAME = re.compile(rf'|{ATTRIBUTES.pattern}|[(\[]".*|.*([^:]:|[,;|]|({ARROW})
 
 def parse_edge_list(table: Table, options: Options) -> Iterator[Reading]:
     """Yield the edges in the columns that the caller, the titles or the cells show."""
-    ends = endpoint_columns(table.titles)
+    ends = edge_headers.endpoint_columns(table.titles)
     is_stated = options.form or options.columns
-    is_other_form = neighbors_column(table.titles) or resembles_matrix(table)
-    if is_other_form and not (ends or is_stated):
+    has_lists = edge_headers.neighbors_column(table.titles)
+    if not (ends or is_stated) and (has_lists or resembles_matrix(table)):
         return
     if not options.columns or any(isinstance(c, str) for c in options.columns):
         _require_titles_for_all(table)
     start = int(table.titles[:1] in (("",), ("Unnamed: 0",)))  # pandas' index
-    a, b = (
-        map(table.position, options.columns)
-        if options.columns
-        else ends or (start, start + 1)
-    )
+    if options.columns:
+        ends = table.position(options.columns[0]), table.position(options.columns[1])
+    a, b = ends or (start, start + 1)
     graph = edges_in_columns(table, a, b)
     if is_stated:
         yield Reading(graph)
@@ -43,7 +36,7 @@ def parse_edge_list(table: Table, options: Options) -> Iterator[Reading]:
     if not ends:
         doubt = doubt or _doubt_about_columns(table, a)
     yield Reading(graph, 'format="edges"', doubt)
-    if not ends and not has_weights(table, b + 1) and _may_be_shifted(table, a):
+    if not ends and _may_be_shifted(table, a):
         shifted = edges_in_columns(table, a + 1, b + 1)
         yield Reading(shifted, f"columns={a + 1, b + 1}", f"column {a} may be no node")
 
@@ -131,20 +124,25 @@ def _doubt_about_columns(table: Table, start: int) -> str:
         if is_ragged or has_nodes or first.isdisjoint(second) or len(names) < 3:
             row = max(rows, key=lambda row: len(row.cells))
             return f"the values after the first two, as in {row}, may belong to names"
-    if not first.isdisjoint(second):
-        return ""
-    # Stars and bipartite graphs share no name, and neither do nodes and attributes.
-    are_alike = kinds_of(first) == kinds_of(second)
-    has_hub = len(first) < len(rows) or (are_alike and len(second) < len(rows))
-    are_plain_pairs = are_alike and not any(re.search(r"[\s,;|]", n) for n in names)
-    if (has_hub and are_alike) if table.titles else (has_hub or are_plain_pairs):
+    if first & second or _is_bipartite(table, first, second):
         return ""
     return f"no name is in both columns, so {rows[0]} may be no edge"
 
 
+def _is_bipartite(table: Table, first: set[str], second: set[str]) -> bool:
+    """Tell a graph whose ends share no name from a table of nodes and attributes."""
+    are_alike = kinds_of(first) == kinds_of(second)
+    count = len(table.rows)
+    has_hub = len(first) < count or (are_alike and len(second) < count)
+    is_plain = not re.search(r"[\s,;|]", "".join(first | second))
+    if table.titles:
+        return has_hub and are_alike
+    return has_hub or (are_alike and is_plain)
+
+
 def _may_be_shifted(table: Table, start: int) -> bool:
     """Return whether an index or a weight may stand before the ends of the edges."""
-    if any(len(row.cells) < start + 3 for row in table.rows):
+    if edge_headers.has_weights(table, start + 2) or "" in table.values(start + 2):
         return False
     if table.shared(start + 1, start + 2) > max(1, table.shared(start, start + 1)):
         return True

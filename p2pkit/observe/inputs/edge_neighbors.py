@@ -6,6 +6,7 @@ a part of a name.
 
 import re
 from collections.abc import Iterator, Sequence
+from itertools import chain
 
 from p2pkit.observe.inputs import edge_headers, edges, tables
 from p2pkit.observe.inputs.edge_matrices import resembles_matrix
@@ -77,38 +78,41 @@ def _doubt_about_rows(table: Table) -> str:
     return "" if is_sure else "its numbers may be weights"
 
 
-def _split_neighbors(table: Table, column: int) -> tuple[list[Row], str]:
-    """Return rows of a node and its neighbors, and any doubt about the spaces."""
-    end = None if column == len(table.titles) - 1 else column + 1
-    nodes = table.values(column - 1)
+def _list_texts(cells: set[str], nodes: set[str]) -> dict[str, str]:
+    """Return what each cell lists, without its brackets and with commas as marks."""
     outlines = {_outline(node) for node in nodes if not node.isalnum()}
     texts = {}
-    for cell in {cell for row in table.rows for cell in row.cells[column:end]} - nodes:
+    for cell in cells - nodes:
         is_enclosed = _LIST.fullmatch(cell.translate(_COMMAS))
         is_list = is_enclosed and _outline(cell) not in outlines
         text = cell[1:-1] if is_list else cell.removeprefix("set()")
         texts[cell] = tables.hide_enclosed(text).translate(_COMMAS)
-    has_more_cells = table.width() > len(table.titles)
-    has_commas = has_more_cells or any("," in text for text in texts.values())
-    has_spaced_nodes = any(" " in tables.hide_enclosed(node) for node in nodes)
-    words_in = {cell: tables.split_cells(text, " ") for cell, text in texts.items()}
-    spaced = (word for words in words_in.values() if words[1:] for word in words)
-    spaces_separate = any(w in nodes or kind_of(w) != "word" for w in spaced)
+    return texts
+
+
+def _split_neighbors(table: Table, column: int) -> tuple[list[Row], str]:
+    """Return rows of a node and its neighbors, and any doubt about the spaces."""
+    end = column + 1 if table.title(column + 1) else None
+    cells = [row.cells[column:end] for row in table.rows]
+    nodes = table.values(column - 1)
+    texts = _list_texts(set(chain.from_iterable(cells)), nodes)
+    has_commas = max(map(len, cells)) > 1 or "," in "".join(texts.values())
+    may_have_spaces = has_commas or " " in "".join(map(tables.hide_enclosed, nodes))
+    spaced = set(" ".join(text for text in texts.values() if " " in text).split())
+    is_spaced = table.separator == ":" or spaced & nodes or kinds_of(spaced) != {"word"}
     rows = []
     doubt = ""
-    for row in table.rows:
+    for row, listed in zip(table.rows, cells, strict=True):
         others: list[str] = []
-        for cell in row.cells[column:end]:
+        for cell in listed:
             names = tables.split_cells(texts[cell], ",") if cell in texts else [cell]
-            words = words_in.get(cell, [])
+            words = tables.split_cells(texts.get(cell, ""), " ")
             if len(names) == 1 < len(words) and names[0] not in nodes:
-                is_sure = has_commas and nodes.isdisjoint(words)
-                if nodes.issuperset(words) or not (has_commas or has_spaced_nodes):
-                    names = words
-                    is_sure = spaces_separate or table.separator == ":"
-                if not (is_sure or doubt):
+                is_split = nodes.issuperset(words) or not may_have_spaces
+                names = words if is_split else names
+                is_whole = has_commas and nodes.isdisjoint(words)
+                if not (is_spaced if is_split else is_whole):
                     doubt = f"{cell[:60]!r} in {row} may be one name or several"
-                    doubt += ": put commas between several, or give one its own row"
             others += filter(None, names)
         rows.append(Row(row.line, (row.cell(column - 1), *others)))
     return rows, doubt
@@ -116,37 +120,45 @@ def _split_neighbors(table: Table, column: int) -> tuple[list[Row], str]:
 
 def _doubt_about_weights(rows: Sequence[Row], lists: Sequence[list[str]]) -> str:
     """Say which neighbor may be a weight; raise if the rest of the file confirms it."""
-    nodes = {node for node, *_ in lists}
-    odd = {cell for row in rows for cell in row.cells[1::2]}
-    even = {cell for row in rows for cell in row.cells[2::2]}
-    is_paired = even and all(len(row.cells) % 2 for row in rows) and are_numbers(even)
-    are_unlike = odd <= nodes or kinds_of(odd).isdisjoint(kinds_of(even))
-    is_paired = is_paired and are_unlike and "NaN" not in even
-    weighted = {
-        (node, others[n], others[n + 1])
-        for node, *others in (lists if is_paired else ())
-        for n in range(0, len(others) - 1, 2)
-    }
-    is_mirrored = all((b, a, weight) in weighted for a, b, weight in weighted)
-    if is_paired and (is_mirrored or "fraction" in kinds_of(even) - kinds_of(odd)):
-        raise FormatError(f"{rows[0]} and the others hold weights: write an edge list")
-    if odd <= nodes and even <= nodes:
-        return ""
-    outlines = set(map(_outline, nodes))
-    are_numbered = all("".join(names[1:]).isdecimal() for names in lists if names[1:])
+    nodes = {names[0] for names in lists}
+    is_paired = _may_alternate(rows, nodes)
+    neighbors = set(chain.from_iterable(names[1:] for names in lists))
+    leaves = neighbors - nodes
+    outlines = set(map(_outline, nodes)) if leaves else set()
+    are_numbered = all(map(str.isdecimal, neighbors))
+    has_edge_rows = len(nodes) < len(rows) and max(map(len, lists)) > 2
     doubt = ""
     for row, names in zip(rows, lists, strict=True):
-        for name in (name for name in names[1:] if name not in nodes):
+        for name in sorted(leaves.intersection(names)):
             cause = f"{name[:60]!r} in {row} may be a weight, or hold one"
             is_like = are_numbered or _outline(name) in outlines
-            starts = [] if is_like else [at.start() for at in _NUMBER.finditer(name)]
-            stems = {name[:start].strip(" ,:=(['\"") for start in starts}
-            if stems & nodes or (is_paired and "" in stems) or name == "{}":
+            numbers = () if is_like else _NUMBER.finditer(name)
+            stems = {name[: number.start()].strip(" ,:=(['\"") for number in numbers}
+            if stems & nodes or name == "{}":
                 raise FormatError(f"{cause}: write an edge list, or give it a row")
-            has_number = starts and kind_of(name) != "address"
-            if has_number or is_paired or (len(nodes) < len(rows) and even):
+            if is_paired or has_edge_rows or (stems and kind_of(name) != "address"):
                 doubt = doubt or cause
     return doubt
+
+
+def _may_alternate(rows: Sequence[Row], nodes: set[str]) -> bool:
+    """Return whether a weight may follow each neighbor; raise if that is certain."""
+    if not all(len(row.cells) % 2 for row in rows):
+        return False
+    triples = {
+        (row.cells[0], *pair)
+        for row in rows
+        for pair in zip(row.cells[1::2], row.cells[2::2], strict=True)
+    }
+    neighbors = {neighbor for _, neighbor, _ in triples}
+    weights = {weight for _, _, weight in triples}
+    if not weights or not are_numbers(weights) or "NaN" in weights:
+        return False
+    are_unlike = kinds_of(neighbors | nodes).isdisjoint(kinds_of(weights))
+    is_mirrored = all((b, a, weight) in triples for a, b, weight in triples)
+    if is_mirrored or (are_unlike and not weights <= nodes):
+        raise FormatError(f"{rows[0]} and the others hold weights: write an edge list")
+    return neighbors <= nodes
 
 
 def _outline(name: str) -> str:

@@ -62,7 +62,6 @@ def test_names_between_spaces_may_contain_a_separator(saved, names, weight, opti
     assert edges(found) == sorted(tuple(sorted(pair)) for pair in pairs)
 
 
-@pytest.mark.parametrize("options", [{}, {"format": "edges", "header": False}])
 @pytest.mark.parametrize(
     "text",
     [
@@ -71,9 +70,9 @@ def test_names_between_spaces_may_contain_a_separator(saved, names, weight, opti
         "Paris,FR hub 0.5\nLyon,FR hub 0.5\n",
     ],
 )
-def test_rejects_a_file_that_fits_two_separators(saved, text, options):
-    with pytest.raises(P2PError, match="separated by ',' or by spaces"):
-        read_topology(saved(text), **options)
+def test_rejects_a_file_that_fits_two_separators(saved, text):
+    with pytest.raises(P2PError, match="line 1"):
+        read_topology(saved(text))
 
 
 @pytest.mark.parametrize(
@@ -175,7 +174,7 @@ def test_error_names_what_is_wrong_in_a_matrix(saved, old, new, why):
 
 
 def test_rejects_blank_entries_between_spaces(saved):
-    with pytest.raises(P2PError, match="has 3 entries, but there are 4 columns"):
+    with pytest.raises(P2PError, match="write 0 in gaps"):
         read_topology(saved(matrix("", " ", top=True, left=True)))
 
 

@@ -162,6 +162,7 @@ def test_library_output_is_read_correctly_or_rejected(read, name, seed):
         ('{"h": ["a", "b"]}', {"format": "adjacency"}, "ha hb"),
         ('[{"x": "a", "y": "b"}]', {"columns": ("x", "y")}, "ab"),
         ("[[1,3],[0,2],[1,3],[0,2]]", {"format": "adjacency"}, "01 12 23 03"),
+        ("[[1],[0,2],[1]]", {"format": "adjacency"}, "01 12"),
     ],
 )
 def test_ambiguous_topology_file_requires_an_explicit_option(
