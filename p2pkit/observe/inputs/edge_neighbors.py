@@ -6,7 +6,7 @@ a part of a name.
 
 import re
 from collections.abc import Iterator, Sequence
-from itertools import chain
+from itertools import chain, product
 
 from p2pkit.observe.inputs import edge_headers, edges, tables
 from p2pkit.observe.inputs.edge_matrices import resembles_matrix
@@ -14,6 +14,7 @@ from p2pkit.observe.inputs.edges import Options, Reading, kind_of, kinds_of
 from p2pkit.observe.inputs.tables import FormatError, Row, Table, are_numbers
 
 _LIST = re.compile(rf"""{tables.GROUP}|\[.*".*\]|\{{[^{{}}]*\}}""")
+_PADDING = frozenset({"", "NaN"})  # with which pandas fills short rows
 _COMMAS = str.maketrans(";|", ",,")
 _NUMBER = re.compile(r"(?<![\w.-])\d+(\.\d+)?(?![\d.])")
 
@@ -29,18 +30,16 @@ def parse_adjacency_list(table: Table, options: Options) -> Iterator[Reading]:
         doubt = "" if options.form else _doubt_about_rows(table)
     else:
         return
-    names = edges.plain_names({cell for row in rows for cell in row.cells})
+    name_of = edges.plain_names(set(chain.from_iterable(row.cells for row in rows)))
     lists = []
     for row in rows:
-        node, *others = row.cells
-        if not node:
+        if row.cells[0] in _PADDING:
             raise FormatError(f"{row} names no node: add one, or delete the line")
-        present = (cell for cell in others if cell not in ("", "NaN", "nan"))
-        lists.append([names[cell] for cell in (node, *present)])
+        lists.append([name_of[cell] for cell in row.cells if cell not in _PADDING])
     if column or not doubt:
         doubt = _doubt_about_weights(rows, lists) or doubt
-    pairs = ((node, other) for node, *others in lists for other in others)
-    graph = edges.edges_of("adjacency list", pairs, (node for node, *_ in lists))
+    pairs = chain.from_iterable(product(names[:1], names[1:]) for names in lists)
+    graph = edges.edges_of("adjacency list", pairs, (names[0] for names in lists))
     yield Reading(graph, 'format="adjacency"', doubt, is_proven=not doubt)
 
 
@@ -83,7 +82,7 @@ def _list_texts(cells: set[str], nodes: set[str]) -> dict[str, str]:
     outlines = {_outline(node) for node in nodes if not node.isalnum()}
     texts = {}
     for cell in cells - nodes:
-        is_enclosed = _LIST.fullmatch(cell.translate(_COMMAS))
+        is_enclosed = cell[:1] in "([{" and _LIST.fullmatch(cell.translate(_COMMAS))
         is_list = is_enclosed and _outline(cell) not in outlines
         text = cell[1:-1] if is_list else cell.removeprefix("set()")
         texts[cell] = tables.hide_enclosed(text).translate(_COMMAS)
@@ -98,8 +97,9 @@ def _split_neighbors(table: Table, column: int) -> tuple[list[Row], str]:
     texts = _list_texts(set(chain.from_iterable(cells)), nodes)
     has_commas = max(map(len, cells)) > 1 or "," in "".join(texts.values())
     may_have_spaces = has_commas or " " in "".join(map(tables.hide_enclosed, nodes))
-    spaced = set(" ".join(text for text in texts.values() if " " in text).split())
-    is_spaced = table.separator == ":" or spaced & nodes or kinds_of(spaced) != {"word"}
+    spaced = (word for text in texts.values() if " " in text for word in text.split())
+    shows_spaces = (word in nodes or kind_of(word) != "word" for word in spaced)
+    is_spaced = table.separator == ":" or any(shows_spaces)
     rows = []
     doubt = ""
     for row, listed in zip(table.rows, cells, strict=True):
@@ -108,7 +108,7 @@ def _split_neighbors(table: Table, column: int) -> tuple[list[Row], str]:
             names = tables.split_cells(texts[cell], ",") if cell in texts else [cell]
             words = tables.split_cells(texts.get(cell, ""), " ")
             if len(names) == 1 < len(words) and names[0] not in nodes:
-                is_split = nodes.issuperset(words) or not may_have_spaces
+                is_split = not may_have_spaces or nodes.issuperset(words)
                 names = words if is_split else names
                 is_whole = has_commas and nodes.isdisjoint(words)
                 if not (is_spaced if is_split else is_whole):
