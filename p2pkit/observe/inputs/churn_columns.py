@@ -55,13 +55,15 @@ def with_header(table: Table, columns: Columns) -> Table:
     """Separate the titles, in a row or in the last comment, from the rows of data."""
     rows = table.rows
     for position, row in enumerate(rows[: tables.MAX_TITLE_ROWS]):
-        if len(row.cells) < 3:
+        values = sum(c[:1].isdigit() or is_join(c) is not None for c in row.cells)
+        if len(row.cells) > 2 and values > 1 and _has_number(row):
+            break  # it is data, unlike a title such as "Measured in March 2024"
+        if len(row.cells) < 3 or _has_number(row):
             continue
-        if _has_number(row):
-            break
         is_wanted = not set(columns.values()).isdisjoint(row.cells)
+        is_known = is_wanted or len(set(map(_role, row.cells)) - {""}) > 1
         is_above_data = any(map(_has_number, rows[position + 1 : position + 2]))
-        if is_wanted or is_above_data or len(set(map(_role, row.cells)) - {""}) > 1:
+        if is_known or is_above_data:
             remarks = [*table.comments, *rows[: position + 1]]
             return _with_joined_dates(table.below(position)._replace(comments=remarks))
     comment = table.last_comment()

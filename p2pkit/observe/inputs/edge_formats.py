@@ -2,7 +2,6 @@
 
 import io
 import re
-from collections.abc import Iterable
 from typing import Any
 from xml.etree.ElementTree import fromstring, tostring
 
@@ -16,9 +15,7 @@ from p2pkit.observe.inputs.edge_pajek import pajek_graph
 from p2pkit.observe.inputs.edges import Edges, Options, edges_of
 from p2pkit.observe.inputs.tables import FormatError, Table, parse_number, require_size
 
-MATRIX_MARKET_BANNER = re.compile(
-    r"(?im)^[ \t]*%+[ \t]*MatrixMarket\s+matrix\s+(?P<format>coordinate|array)"
-)
+_BANNER = re.compile(r"(?m)^[ \t]*%+[ \t]*matrixmarket\s+matrix\s+(coordinate|array)")
 
 
 def edges_in_xml(data: bytes) -> Edges:
@@ -41,8 +38,8 @@ def edges_in_graph_format(text: str, options: Options) -> Edges | None:
         if is_pajek:
             return _edges_in_graph("Pajek", pajek_graph(text))
         return _edges_in_graph("GML", _parse_gml(text))
-    if banner := MATRIX_MARKET_BANNER.search(start):
-        return _parse_matrix_market(text, banner["format"], options)
+    if banner := _BANNER.search(start):
+        return _parse_matrix_market(text, banner[1], options)
     return None
 
 
@@ -119,7 +116,7 @@ def _parse_gml(text: str) -> Any:
     return _without_boxes(graph, boxes)
 
 
-def _without_boxes(graph: Any, boxes: Iterable[Any]) -> Any:
+def _without_boxes(graph: Any, boxes: list[Any]) -> Any:
     """Remove the nodes that only group others; one that an edge ends at is a node."""
     graph.remove_nodes_from(set(boxes).intersection(nx.isolates(graph)))
     return graph

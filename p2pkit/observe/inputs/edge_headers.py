@@ -11,7 +11,7 @@ ENDPOINT_TITLES = (
     ("src", "dst"), ("src", "dest"), ("src", "tgt"), ("src", "target"), ("from", "to"),
     ("origin", "destination"), ("sender", "receiver"), ("sender", "recipient"),
     ("parent", "child"), ("tail", "head"), ("local", "remote"), ("client", "server"),
-    ("u", "v"), ("start", "end"),
+    ("u", "v"), ("start", "end"), ("caller", "callee"),
 )  # fmt: skip
 """Pairs of header words that name an edge's endpoints, most reliable first."""
 
@@ -45,7 +45,8 @@ def with_header(table: Table, options: Options) -> Table:
             if titles & (names | above.values(*ends)):
                 continue  # an edge between nodes that are named like titles
             stems = {title[:-1] for title in titles if title[-1] in "12abABuv"}
-            if any(name[:-1] in stems for name in names if not name.isdecimal()):
+            alike = (name[:-1] in stems for name in names if not name.isdecimal())
+            if row.cells[0] and any(alike):
                 raise FormatError(f"{row} may be a header or an edge: {HEADER_HINT}")
         if above.values(ends[0]) & names:
             raise FormatError(f"{row} is a header, but edges stand above it")

@@ -12,8 +12,6 @@ from p2pkit.observe.inputs.edges import Edges, Options, edges_of
 from p2pkit.observe.inputs.tables import FormatError, require_size, table_from
 
 WRAPPER_KEYS = ("topology", "body", "graph", "elements", "network", "nodes", "data")
-"""Keys under which a document may nest the graph."""
-
 NODE_LISTS = ("nodes", "vertices", "hosts", "peers")
 EDGE_LISTS = ("edges", "links", "connections")
 
@@ -55,6 +53,8 @@ def _pandas_rows(value: dict[str, Any], options: Options) -> list[list[Any]]:
     are_titles = value.keys().isdisjoint(map(str, chain.from_iterable(members)))
     if are_titles and (options.columns or endpoint_columns(list(value))):
         return [list(value), *map(list, zip(*series, strict=True))]
+    if are_titles and endpoint_columns(list(map(str, members[0]))):  # orient="index"
+        return [list(members[0]), *series] if isinstance(members[0], dict) else []
     return []
 
 
@@ -74,10 +74,8 @@ def _parse_list(items: list[Any], options: Options) -> Edges:
         raise FormatError(f"expected a list of pairs or of objects, not {brief(items)}")
     # networkx adds attributes to an edge, and a tuple as a name has become a list.
     rows = [[_name(c) for c in item if not isinstance(c, dict)] for item in items]
-    if options.form == "adjacency":
+    if options.form == "adjacency" or (not any(options) and _are_lists_by_index(rows)):
         return _parse_adjacency(dict(enumerate(rows)), is_stated=True)
-    if not (options.form or options.columns) and _are_neighbors_by_index(rows):
-        raise FormatError("the lists may be edges or neighbors by index: pass format=")
     first = list(map(str, rows[0]))
     may_have_titles = endpoint_columns(first) or (rows[2:] and "".join(first).isalpha())
     if options.header is None and not may_have_titles and not options.columns:
@@ -85,9 +83,14 @@ def _parse_list(items: list[Any], options: Options) -> Edges:
     return edges_in_table(table_from(rows), options)
 
 
-def _are_neighbors_by_index(rows: list[list[Any]]) -> bool:
+def _are_lists_by_index(rows: list[list[Any]]) -> bool:
+    """Return whether row a lists b just if b lists a; raise if pairs are edges too."""
     links = {(node, other) for node, row in enumerate(rows) for other in row}
-    return bool(links) and all(a != b and (b, a) in links for a, b in links)
+    is_mutual = bool(links) and all(a != b and (b, a) in links for a, b in links)
+    are_pairs = is_mutual and set(map(len, rows)) == {2}
+    if are_pairs and set(map(frozenset, rows)) != set(map(frozenset, links)):
+        raise FormatError('its pairs fit two forms: pass format="edges" or "adjacency"')
+    return is_mutual
 
 
 def _parse_records(items: list[dict[str, Any]], options: Options) -> Edges:
@@ -103,9 +106,7 @@ def _parse_records(items: list[dict[str, Any]], options: Options) -> Edges:
         if name_key in records[0]:
             lists = {_name(r[name_key]): r.get(key, []) for r in records}
             return _parse_adjacency(lists, is_stated=True)
-    table = tables.table_of_records(
-        [{k: _name(v) for k, v in r.items()} for r in records]
-    )
+    table = tables.table_of_json([{k: _name(v) for k, v in r.items()} for r in records])
     keys = table.rows[0].cells
     ends = options.columns or endpoint_columns(keys)
     if not ends:

@@ -2,7 +2,6 @@
 
 import re
 from collections.abc import Iterator
-from operator import itemgetter
 
 from p2pkit.observe.inputs import edge_headers, edges
 from p2pkit.observe.inputs.edge_matrices import resembles_matrix
@@ -10,7 +9,6 @@ from p2pkit.observe.inputs.edges import ARROW, ATTRIBUTES, Options, Reading, kin
 from p2pkit.observe.inputs.tables import FormatError, Table, are_numbers, similar_names
 
 FLAG_WORDS = frozenset({"connected", "linked", "adjacent", "exists"})
-
 _NO_NAME = re.compile(rf'|{ATTRIBUTES.pattern}|[(\[]".*|.*([^:]:|[,;|]|({ARROW}).*)')
 """What a cell is or holds if its line was split in the wrong places."""
 
@@ -58,13 +56,13 @@ def edges_in_columns(table: Table, a: int, b: int) -> edges.Edges:
 
 
 def _require_titles_for_all(table: Table) -> None:
-    """Reject rows longer than the header, unless the surplus is trailing weights."""
+    """Reject rows longer than the header, unless weights follow its two ends."""
     if are_numbers(table.titles):  # none, or the numbers of nodes and edges
         return
     count = len(table.titles)
     longer = [row for row in table.rows if len(row.cells) > count]
-    ends_with_numbers = all(are_numbers(row.cells[count:]) for row in longer)
-    if longer and (len(table.values(0)) == len(longer) or not ends_with_numbers):
+    adds_weights = count == 2 and all(are_numbers(r.cells[2:]) for r in longer)
+    if longer and (len(table.values(0)) == len(longer) or not adds_weights):
         raise FormatError(
             f"{longer[0]} has more values than the header: give each column a title, "
             "and put a name in quotes if it holds a separator"
@@ -83,14 +81,13 @@ def _doubt_about_names(table: Table, graph: edges.Edges, a: int, b: int) -> str:
         flags = table.values(column) if title.lower() in FLAG_WORDS else ()
         if any(flag.lower() in ("0", "false", "no") for flag in flags):
             return f"the column {title!r} denies some edges"
-    both = itemgetter(a, b)
     for row, others in (rows[0], rows[1:]), (rows[-1], rows[:-1]):  # such as totals
-        ends = names.intersection(both(row.cells))
-        new = {end for end in ends if all(end not in both(r.cells) for r in others)}
-        if new and len(others) > 1 and len(kinds := kinds_of(names - new)) == 1:
-            is_telling = len(new) == 2 or "integer" in kinds | kinds_of(new)
-            if is_telling and kinds_of(new) != kinds:
-                return f"{row} does not look like the other edges"
+        ends = names & {row.cells[a], row.cells[b]}
+        new = {end for end in ends if all(end not in other.cells for other in others)}
+        is_total = any(name.lower() in ("total", "sum") for name in new)
+        kinds = kinds_of(names - new) if len(new) == 2 <= len(others) else set()
+        if is_total or (len(kinds) == 1 and kinds != kinds_of(new)):
+            return f"{row} does not look like the other edges"
     return ""
 
 

@@ -5,7 +5,7 @@ a part of a name.
 """
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from itertools import chain, product
 
 from p2pkit.observe.inputs import edge_headers, edges, tables
@@ -14,7 +14,6 @@ from p2pkit.observe.inputs.edges import Options, Reading, kind_of, kinds_of
 from p2pkit.observe.inputs.tables import FormatError, Row, Table, are_numbers
 
 _LIST = re.compile(rf"""{tables.GROUP}|\[.*".*\]|\{{[^{{}}]*\}}""")
-_PADDING = frozenset({"", "NaN"})  # with which pandas fills short rows
 _COMMAS = str.maketrans(";|", ",,")
 _NUMBER = re.compile(r"(?<![\w.-])\d+(\.\d+)?(?![\d.])")
 
@@ -31,11 +30,12 @@ def parse_adjacency_list(table: Table, options: Options) -> Iterator[Reading]:
     else:
         return
     name_of = edges.plain_names(set(chain.from_iterable(row.cells for row in rows)))
+    padding = ("", "NaN") if table.separator == " " else ("",)  # of pandas
     lists = []
     for row in rows:
-        if row.cells[0] in _PADDING:
+        if row.cells[0] in padding:
             raise FormatError(f"{row} names no node: add one, or delete the line")
-        lists.append([name_of[cell] for cell in row.cells if cell not in _PADDING])
+        lists.append([name_of[cell] for cell in row.cells if cell not in padding])
     if column or not doubt:
         doubt = _doubt_about_weights(rows, lists) or doubt
     pairs = chain.from_iterable(product(names[:1], names[1:]) for names in lists)
@@ -89,6 +89,15 @@ def _list_texts(cells: set[str], nodes: set[str]) -> dict[str, str]:
     return texts
 
 
+def _spaces_separate(texts: Iterable[str], nodes: set[str], has_colons: bool) -> bool:
+    """Return whether spaces stand between names, and not as in ``Los Angeles``."""
+    for word in (word for text in texts if " " in text for word in text.split()):
+        is_title = len(word) > 1 and word.istitle() and word[0] != '"'
+        if word in nodes or kind_of(word) != "word" or (has_colons and not is_title):
+            return True
+    return False
+
+
 def _split_neighbors(table: Table, column: int) -> tuple[list[Row], str]:
     """Return rows of a node and its neighbors, and any doubt about the spaces."""
     end = column + 1 if table.title(column + 1) else None
@@ -96,10 +105,9 @@ def _split_neighbors(table: Table, column: int) -> tuple[list[Row], str]:
     nodes = table.values(column - 1)
     texts = _list_texts(set(chain.from_iterable(cells)), nodes)
     has_commas = max(map(len, cells)) > 1 or "," in "".join(texts.values())
+    has_commas |= table.title(column).lower() in ("neighbor", "neighbour")  # only one
     may_have_spaces = has_commas or " " in "".join(map(tables.hide_enclosed, nodes))
-    spaced = (word for text in texts.values() if " " in text for word in text.split())
-    shows_spaces = (word in nodes or kind_of(word) != "word" for word in spaced)
-    is_spaced = table.separator == ":" or any(shows_spaces)
+    is_spaced = _spaces_separate(texts.values(), nodes, table.separator == ":")
     rows = []
     doubt = ""
     for row, listed in zip(table.rows, cells, strict=True):
@@ -108,7 +116,7 @@ def _split_neighbors(table: Table, column: int) -> tuple[list[Row], str]:
             names = tables.split_cells(texts[cell], ",") if cell in texts else [cell]
             words = tables.split_cells(texts.get(cell, ""), " ")
             if len(names) == 1 < len(words) and names[0] not in nodes:
-                is_split = not may_have_spaces or nodes.issuperset(words)
+                is_split = not may_have_spaces or '"' in cell or nodes >= set(words)
                 names = words if is_split else names
                 is_whole = has_commas and nodes.isdisjoint(words)
                 if not (is_spaced if is_split else is_whole):
@@ -125,8 +133,9 @@ def _doubt_about_weights(rows: Sequence[Row], lists: Sequence[list[str]]) -> str
     neighbors = set(chain.from_iterable(names[1:] for names in lists))
     leaves = neighbors - nodes
     outlines = set(map(_outline, nodes)) if leaves else set()
-    are_numbered = all(map(str.isdecimal, neighbors))
-    has_edge_rows = len(nodes) < len(rows) and max(map(len, lists)) > 2
+    has_lists = max(map(len, lists)) > 2
+    are_numbered = has_lists and all(map(str.isdecimal, neighbors))
+    has_edge_rows = has_lists and len(nodes) < len(rows)
     doubt = ""
     for row, names in zip(rows, lists, strict=True):
         for name in sorted(leaves.intersection(names)):
@@ -156,11 +165,11 @@ def _may_alternate(rows: Sequence[Row], nodes: set[str]) -> bool:
         return False
     are_unlike = kinds_of(neighbors | nodes).isdisjoint(kinds_of(weights))
     is_mirrored = all((b, a, weight) in triples for a, b, weight in triples)
-    if is_mirrored or (are_unlike and not weights <= nodes):
-        raise FormatError(f"{rows[0]} and the others hold weights: write an edge list")
-    return neighbors <= nodes
+    if is_mirrored or (are_unlike and len(triples) > 1 and not weights <= nodes):
+        raise FormatError(f"{rows[0]} has weights after names: write an edge list")
+    return neighbors <= nodes or bool(nodes & neighbors and not nodes & weights)
 
 
 def _outline(name: str) -> str:
     """Return a name's punctuation, with ``a`` for a word and ``0`` for a number."""
-    return re.sub(r"\w+", lambda word: "0" if word[0].isdecimal() else "a", name)
+    return re.sub(r"\w+", lambda word: "0" if word[0][0].isdecimal() else "a", name)

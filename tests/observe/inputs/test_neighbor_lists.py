@@ -66,6 +66,9 @@ def test_numbers_keep_their_decimals_if_one_is_a_fraction(read):
         "A: B=3, C=5",
         "A: B:3, C:5\nB: A:3",
         "A: B 3 C 5",
+        "a: b 5ms\nb: c 9ms",
+        "ann -> bob: 5\nbob -> cid: 7",
+        "1: 2 10 3 20\n2: 4 10\n3: 4 20",
         "r-1: r-2(3), r-3(5)",
         "1: 2(3), 3(5)",
         "1: (2, 3), (3, 5)",
@@ -99,6 +102,8 @@ def test_weights_that_the_file_confirms_are_refused_despite_the_format(
     [
         "New York: Boston, Reno\nBoston: Los Angeles",
         "New York: Boston Reno\nBoston: Los Angeles\nLos Angeles:\nReno:",
+        'Reno: "New York"\nBoston: "New York" "Los Angeles"',
+        "node,neighbor\nReno,New York\nBoston,New York\nBoston,Los Angeles",
         'node,neighbors\nNew York,"Boston,Reno"\nBoston,Los Angeles',
     ],
 )
@@ -114,6 +119,11 @@ def test_a_cell_that_may_be_one_name_or_two_is_refused(read, first):
         P2PError, match=r"'Los Angeles' in line 3 .* one name or several"
     ):
         read(f"node,neighbors\n{first},Boston\nBoston,Los Angeles")
+
+
+def test_capitalized_words_after_a_colon_may_be_one_name(read):
+    with pytest.raises(P2PError, match=r"'Los Angeles' .* one name or several"):
+        read("Boston: Los Angeles\nReno: Los Angeles")
 
 
 @pytest.mark.parametrize("container", [list, tuple, set, np.array])

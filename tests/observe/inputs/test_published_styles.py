@@ -188,7 +188,7 @@ def test_header_decides_whether_numbers_around_a_matrix_are_labels(saved):
 
 
 def test_churn_trace_with_only_counts_of_zero_has_no_session(saved):
-    with pytest.raises(P2PError, match=r"there is no session: line 1 \('ann 0'\)"):
+    with pytest.raises(P2PError, match=r"there is no session: line 1 \('ann \| 0'\)"):
         read_churn(saved("ann 0\nbob 0\n"))
 
 

@@ -41,6 +41,7 @@ def read(tmp_path):
         "ann 2 0 5 7 12\nbob 1 2 9",
         "peer;join;leave\nann;0,0;5,0\n;;\nbob;2,0;9,0\nann;7,0;12,0",
         "Churn in May\n\nstart_time,stop_time,node_name\n0,5,ann\n2,9,bob\n7,12,ann",
+        "Measured in March 2024\nnode start end\nann 0 5\nbob 2 9\nann 7 12",
         ",node,start,duration\n0,ann,0,5\n1,bob,2,7\n2,ann,7,5",
         "# node start duration\nann 0 5\nbob 2 7\nann 7 5",
         "node,start (ms),duration (s)\nann,0,5\nbob,2000,7\nann,7000,5",
@@ -81,6 +82,15 @@ def test_distinguishes_numeric_node_ids_from_times(read):
     trace = read("1 0 join\n1 50 leave\n2 10 join\n2 70 leave")
 
     assert trace.sessions == (("1", 0, 50), ("2", 10, 70))
+
+
+@pytest.mark.parametrize("start_s", [0.5, 1, 1.5, 2, 2.5])
+@pytest.mark.parametrize("count", [1, 2, 3])
+def test_a_start_is_not_taken_for_a_count(read, start_s, count):
+    sessions = [("ann", start_s + 10 * n, 5 + 10 * n) for n in range(count)]
+    times = " ".join(f"{began_s} {ended_s}" for _, began_s, ended_s in sessions)
+
+    assert list(read(f"ann {times}").sessions) == sessions
 
 
 def test_session_without_end_time_is_infinite(read):

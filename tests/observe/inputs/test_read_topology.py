@@ -162,7 +162,6 @@ def test_library_output_is_read_correctly_or_rejected(read, name, seed):
         ('{"h": ["a", "b"]}', {"format": "adjacency"}, "ha hb"),
         ('[{"x": "a", "y": "b"}]', {"columns": ("x", "y")}, "ab"),
         ("[[1,3],[0,2],[1,3],[0,2]]", {"format": "adjacency"}, "01 12 23 03"),
-        ("[[1],[0,2],[1]]", {"format": "adjacency"}, "01 12"),
     ],
 )
 def test_ambiguous_topology_file_requires_an_explicit_option(
@@ -208,6 +207,7 @@ def test_reads_numbered_nodes(read, text):
         ('("ann", "bob")\n("ann", "cid")', "for one end of an edge"),
         ("Our lab\nann: bob\nbob: cid", "line 1 has no colon"),
         ("Lab\nann\tbob\nbob\tann\tcid\ncid", r"\nor: line 1 .* may be a title"),
+        ("from,to,km\nPortland, OR,Reno,3\nReno,Erie,4", "more values than the header"),
         ("# nothing\n", "there is no edge"),
         ("graph G {\n  ann -- bob;\n}", "DOT is not read"),
         ("<graphml><graph></graphml>", "mismatched tag"),
@@ -224,7 +224,9 @@ def test_reads_numbered_nodes(read, text):
     ],
 )
 def test_errors_name_the_file_and_the_cause(read, content, cause):
-    with pytest.raises(P2PError, match=f"cannot read .*graph as a topology: .*{cause}"):
+    with pytest.raises(
+        P2PError, match=f"cannot read .*graph as a topology: (?s:.*){cause}"
+    ):
         read(content)
 
 
@@ -246,6 +248,27 @@ def test_a_huge_file_is_refused_without_being_read(tmp_path):
 
     with pytest.raises(P2PError, match="is larger than 32 MiB"):
         read_topology(tmp_path / "huge")
+
+
+def test_the_last_edge_may_bring_a_name_of_another_kind(read):
+    assert list(read("source,target\n1,2\n2,3\n3,gateway")) == [*"123", "gateway"]
+
+
+@pytest.mark.parametrize(
+    ("lists", "graph"),
+    [
+        ([[1], [0, 2], [1]], nx.path_graph(3)),
+        ([[1, 2], [0, 2], [0, 1]], nx.cycle_graph(3)),
+    ],
+)
+def test_reads_neighbors_by_index(lists, graph):
+    assert edges(read_topology(lists)) == edges(graph)
+
+
+def test_reads_a_matrix_of_booleans(read):
+    frame = nx.to_pandas_adjacency(nx.Graph(CLEAN), dtype=bool)
+
+    assert edges(read(frame.to_csv())) == edges(read_topology(frame)) == edges(CLEAN)
 
 
 def test_reads_data_frames_and_arrays():

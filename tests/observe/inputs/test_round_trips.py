@@ -95,6 +95,7 @@ DOCUMENTS = {
     "pandas records": lambda graph: nx.to_pandas_edgelist(graph).to_json(
         orient="records"
     ),
+    "pandas index": lambda graph: nx.to_pandas_edgelist(graph).to_json(orient="index"),
     "pandas split": lambda graph: nx.to_pandas_edgelist(graph).to_json(orient="split"),
     "pandas matrix": lambda graph: nx.to_pandas_adjacency(named(graph)).to_json(),
     "GraphML": lambda graph: written(nx.write_graphml, named(graph)),
