@@ -194,3 +194,12 @@ def test_the_picture_shows_the_result_of_the_solution_only(slug, picture_of):
 
     assert expected.shows_result(right), right
     assert not expected.shows_result(wrong), wrong
+
+
+def test_a_pause_tells_a_swim_that_ignores_refutations_from_a_right_one(picture_of):
+    source = COURSE.source("lab5_failure_detection")
+    edit = CellEdit("swim", "True", "self.belief(news.about) == news")
+    deaf = apply_wrong_answer(source, WrongAnswer("", {}, (edit,)))
+
+    assert not picture_of(source, "def demo_pause").having("dead")
+    assert picture_of(deaf, "def demo_pause").having("dead")

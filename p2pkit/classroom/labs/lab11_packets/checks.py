@@ -51,6 +51,15 @@ COOKIES = (
 """The cookies that an attacker tries in its spoofed queries."""
 
 
+class _Server(OneNode):
+    """A node under test, whose two clients have names in its log."""
+
+    def name_of(self, address: Address) -> str:
+        """Return the display name of an address."""
+        names = {VICTIM: "the victim", ATTACKER: "the attacker"}
+        return names.get(address) or super().name_of(address)
+
+
 def _all_of(case: Case, *findings: Finding, events: tuple[str, ...] = ()) -> Verdict:
     return Verdict(essential(findings, *range(len(findings))), case.seed, events)
 
@@ -271,16 +280,16 @@ def _spoof(node: OneNode, claim: str, queries: list[Query]) -> Finding:
        names=("Guarded",), cookies=COOKIES)  # fmt: skip
 def defends(subject: Subject, case: Case) -> Verdict:
     guarded = subject.protocol("Guarded", SPEC)
-    node, other = (OneNode(guarded, Settings(), 0, case.seed + n) for n in (0, 1))
+    node, other = (_Server(guarded, Settings(), 0, case.seed + n) for n in (0, 1))
     findings = [_spoof(node, "the first queries that a node receives", [HONEST] * 3)]
     elsewhere = [_poll(other, VICTIM, HONEST, flood=300)] if findings[0].holds else []
     for name in case["cookies"]:
         if not findings[-1].holds:
             break  # so that the last events show the amplified query
         if name == "from another node":  # with the same queries at the same times
-            twin = OneNode(guarded, Settings(), 0, case.seed + 1)
+            twin = _Server(guarded, Settings(), 0, case.seed + 1)
             elsewhere.insert(0, _warm_up(twin, name)[1])
-        node = OneNode(guarded, Settings(), 0, case.seed)
+        node = _Server(guarded, Settings(), 0, case.seed)
         first, last, own = _warm_up(node, name)
         node.wait(600.0 if name == "unused for ten minutes" else 0.0)
         near = [(int.from_bytes(own.cookie) + n) % 2**64 for n in range(-3, 4)]
@@ -296,7 +305,7 @@ def defends(subject: Subject, case: Case) -> Verdict:
         }
         findings.append(_spoof(node, f"cookie: {name}", tried[name]))
     if findings[-1].holds:
-        node = OneNode(guarded, Settings(), 0, case.seed)
+        node = _Server(guarded, Settings(), 0, case.seed)
         findings.append(_check_two_clients(node))
     return _all_of(case, *findings, events=node.last_events())
 
