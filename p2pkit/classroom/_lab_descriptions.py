@@ -10,12 +10,13 @@ from operator import xor
 from types import SimpleNamespace
 from typing import Any
 
-from p2pkit.core import Address, Contact, short
+from p2pkit.core import Address, Contact, Finished, short
 from p2pkit.core.description import (
     Actor,
     Chart,
     Description,
     Drawing,
+    Key,
     Look,
     Narration,
     Overview,
@@ -154,10 +155,33 @@ def _chord_tables(node: Any) -> Iterator[PanelTable]:
     yield PanelTable("Finger table", ("finger i", "node"), sorted(node.fingers.items()))
 
 
+_OWNER = "should be the result"
+_KEY = "the key"
+
+
+def _draw_owner(overview: Overview) -> dict[str, Look]:
+    """Return the lecture's looks, with the latest lookup's key and its true owner."""
+    looks = textbook._draw_ring(overview)
+    events = (record.event for record in (*overview.records, *overview.upcoming))
+    keys = [x.target for x in events if isinstance(x, Finished) and x.verb == "lookup"]
+    if not keys or not overview.ids:
+        return looks
+    key = keys[-1]
+    size = 1 << overview.id_bits
+    owner = min(overview.ids, key=lambda name: (overview.ids[name] - key) % size)
+    marker = Key(key, f"key {short(key, overview.id_bits)}", _KEY)
+    look = looks.get(owner, overview.looks[owner])
+    return looks | {owner: look._replace(rings=[_OWNER], keys=[marker])}
+
+
 CHORD = Description(
     actions=(lookup,),
     layout="id-ring",
-    drawing=textbook.CHORD.drawing,
+    drawing=replace(
+        textbook.CHORD.drawing,
+        colors={_OWNER: "purple", _KEY: "red", "keys that it owns": "orange"},
+        combine=_draw_owner,
+    ),
     tables=_chord_tables,
     colors=("Find", "Found", "Ask", "Notify"),
     state=State(

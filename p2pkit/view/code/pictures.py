@@ -9,7 +9,7 @@ from p2pkit.cluster import Cluster
 from p2pkit.cluster.telemetry.looks import LookTracker
 from p2pkit.cluster.telemetry.overlay import Member, Names
 from p2pkit.core import Address, Record
-from p2pkit.observe.frames import Frame, Scene
+from p2pkit.observe.frames import Frame, Legend, Scene
 from p2pkit.protocols.registry import describe
 from p2pkit.scenes.following import Follower
 from p2pkit.scenes.story import Story
@@ -30,6 +30,7 @@ class StepLooks:
         self._scene = Scene()
         self._members: dict[str, Member] = {}
         self._reported: Mapping[Address, bytes] = {}
+        self._legend: Legend | None = None  # one that is not returned yet
 
     def pass_over(self, steps: Iterable[Step]) -> None:
         """Take note of the events of steps that are not drawn."""
@@ -55,7 +56,12 @@ class StepLooks:
         changes = self._tracker.changes(self._members, self._scene, step.at_s)
         frame = Frame(number=0, at_s=step.at_s, **changes)
         self._scene.apply(frame)
-        return {"looks": frame.looks, "legend": frame.legend}
+        # Among a check's mock neighbors, a drawing may never color a node.
+        self._legend = frame.legend or self._legend
+        legend = None
+        if any(any(look.colors()) for look in self._scene.looks.values()):
+            legend, self._legend = self._legend, None
+        return {"looks": frame.looks, "legend": legend}
 
 
 def merged_looks(steps: Iterable[Mapping[str, Any]]) -> dict[str, Any]:

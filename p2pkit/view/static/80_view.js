@@ -187,6 +187,7 @@ class View {
     if (!this.about) return;
     this.about.live = false;
     this.about.can = [];
+    if (this.summary.textContent === LIVE_SUMMARY) this.summary.textContent = "";
     this.notice.textContent = "";
     for (const answer of this.calls.values()) answer({ ok: false, error: text });
     this.calls.clear();

@@ -238,3 +238,16 @@ def test_a_class_can_run_before_the_exercises_that_build_on_it() -> None:
 
     assert session.can_run("Flood")
     assert not session.can_run("Flood", "Ring")
+
+
+@pytest.mark.parametrize("name", ["Flood", "Ring"])
+def test_a_second_search_returns_its_hit_too(name: str) -> None:
+    kind = names_of(COURSE.source("lab2_search"))[name]
+    with Cluster(kind, topology=[(0, 1), (1, 2), (2, 3)], **VIRTUAL) as net:
+        net[3].share("Emma")
+
+        hops = [[hit.hops for hit in net[0].search("Emma")] for _ in range(2)]
+
+        assert hops == [[3], [3]]
+        assert net[0].found("Emma") == 2
+        assert net[0].search("Ulysses") == []

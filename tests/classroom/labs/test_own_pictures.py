@@ -78,8 +78,16 @@ LABS = {
     ),
     "lab3_chord": Expected(
         "def demo_start",
-        "fingers_never_fixed",
-        lambda picture: "in 3 hops; it returned n00 from " in picture.headline,
+        # Wrong for the cell's key alone, or the ring would never become ready.
+        (
+            "ring",
+            "find, self.successor)",
+            "find, self.me if find.key == 0x12FFF9 else self.successor)",
+        ),
+        lambda picture: (
+            picture.having("should be the result") == {"n00"}
+            and "it returned n00 from " in picture.headline
+        ),
     ),
     "lab4_kademlia": Expected(
         "def demo_start",

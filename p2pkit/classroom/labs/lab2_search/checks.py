@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 import msgspec
 import networkx as nx
 
-from p2pkit.classroom.labs._advice import advice_needs, first_advice_only
+from p2pkit.classroom.labs._advice import advice_needs, first_advice_only, only_if
 from p2pkit.classroom.labs._deadlines import is_on_schedule, wait_longer
 from p2pkit.classroom.labs._repeatable import same_run
 from p2pkit.classroom.labs._runs import (
@@ -98,7 +98,7 @@ _NO_HIT_HINT = (
     "this query has a new id and a TTL of 1: is it taken for a duplicate, or does the "
     "TTL stop the hit as well as the forwarding?"
 )
-_NOTHING_FORWARDED = "a new query with a TTL of 4 was not forwarded either"
+_NOTHING_FORWARDED = "a new query with a TTL of 4 was not forwarded"
 FORWARD_HINT = "send to every neighbor, and leave out the sender"
 
 
@@ -165,13 +165,17 @@ def drops_duplicates_and_expired(subject: Subject, case: Case) -> Verdict:
     origin = _new_flood_node(subject, case)
     came_back = _reply_to_own_query(origin)
     findings = (
-        ask(
-            "a duplicate query is dropped",
-            bool(first) and not again,
-            "no message",
-            listed(again, node) if first else _NOTHING_FORWARDED,
-            "remember the id of each query",
-            2.0,
+        only_if(
+            first,
+            _NOTHING_FORWARDED,
+            ask(
+                "a duplicate query is dropped",
+                not again,
+                "no message",
+                listed(again, node),
+                "remember the id of each query",
+                2.0,
+            ),
         ),
         ask(
             "a query with another id is forwarded, and the first is still dropped",
@@ -180,13 +184,17 @@ def drops_duplicates_and_expired(subject: Subject, case: Case) -> Verdict:
             listed(late or other, node),
             "" if again else "keep all ids: only the same id is a duplicate",
         ),
-        ask(
-            "a query with a TTL of 1 is not forwarded",
-            bool(first) and not last,
-            "no message",
-            listed(last, node) if first else _NOTHING_FORWARDED,
-            "take the last link off the TTL, and forward only if some is left",
-            2.0,
+        only_if(
+            first,
+            _NOTHING_FORWARDED,
+            ask(
+                "a query with a TTL of 1 is not forwarded",
+                not last,
+                "no message",
+                listed(last, node),
+                "take the last link off the TTL, and forward only if some is left",
+                2.0,
+            ),
         ),
         seen_in(
             origin,
@@ -228,12 +236,16 @@ def sends_hit(subject: Subject, case: Case) -> Verdict:
             listed(sent, node),
             _hit_advice(sent, 3),
         ),
-        ask(
-            "once for each query",
-            bool(hits) and not again,
-            "no message on a copy",
-            listed(again, node) if hits else "the first copy got no hit either",
-            "drop a duplicate before you look at the shelf" if again else "",
+        only_if(
+            hits,
+            "the first copy got no hit",
+            ask(
+                "once for each query",
+                not again,
+                "no message on a copy",
+                f"for a second copy: {listed(again, node)}",
+                "drop a duplicate before you look at the shelf" if again else "",
+            ),
         ),
         ask(
             "it still forwards the query: others may have the title too",
@@ -245,7 +257,7 @@ def sends_hit(subject: Subject, case: Case) -> Verdict:
         ask(
             "a query with a TTL of 1 gets a hit too",
             [packet.message for packet in near] == [Hit(TITLE, 7)],
-            "a hit alone",
+            "one Hit(text, hops=7) to the asker, and no query",
             listed(near, node),
             _hit_advice(near, 7) if near else _NO_HIT_HINT,
         ),
@@ -563,12 +575,16 @@ def expands_ring(subject: Subject, case: Case) -> Verdict:
             "the neighbors drop an old id as a duplicate" if len(ids) > 1 else "",
         ),
         _check_after_hit(subject, case),
-        ask(
-            "after the last ring it gives up",
-            bool(ids) and not after,
-            "no message",
-            listed(after, node) if ids else "it sent no ring at all",
-            "is there a ring left?" if after else "",
+        only_if(
+            ids,
+            "it sent no ring",
+            ask(
+                "after the last ring it gives up",
+                not after,
+                "no message",
+                listed(after, node),
+                "is there a ring left?" if after else "",
+            ),
         ),
         _check_later_rings(subject, case),
     )

@@ -111,7 +111,9 @@ class _SearchTracing(TracingContext):
             if text == message.text:
                 hits.append(message)
 
-    def search(self, node: Protocol, text: str, *args: Any, **options: Any) -> Any:
+    def search(
+        self, node: "SearchProtocol", text: str, *args: Any, **options: Any
+    ) -> Any:
         """Call the student's `search`, and return its hits as the lecture's does.
 
         They are collected until that method ends, and at least for `Config.patience_s`.
@@ -124,12 +126,15 @@ class _SearchTracing(TracingContext):
             hits: list[Hit] = []
             self.open_searches[id(hits)] = text, hits
             end_s = self.inner.now() + node.config.patience_s
+            earlier = node.hits.pop(text, 0)  # or a ring would stop at once
             try:
                 if isinstance(result := start(), Operation):
                     result = await result
                 await Protocol.sleep(node, max(0.0, end_s - self.inner.now()))
             finally:
                 del self.open_searches[id(hits)]
+                if earlier:
+                    node.hits[text] = node.hits.get(text, 0) + earlier
             return hits if result is None else result
 
         return node._async_tasks.start(search(), target=0)
