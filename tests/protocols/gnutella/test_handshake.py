@@ -257,7 +257,7 @@ def test_join_fails_when_no_servent_responds() -> None:
 
     servent.disconnect(PEER)
 
-    assert "none of the servents" in str(joining.error)
+    assert "contacts are down or full" in str(joining.error)
 
 
 def test_lost_link_is_reported_and_redialed() -> None:
