@@ -3,7 +3,7 @@
 import re
 from collections import defaultdict
 from collections.abc import Mapping
-from itertools import pairwise, permutations
+from itertools import pairwise, permutations, product
 
 from p2pkit.observe.inputs import tables
 from p2pkit.observe.inputs.churn_times import DATE, UNITS_S
@@ -54,18 +54,15 @@ COLUMNS_HINT = (
 def with_header(table: Table, columns: Columns) -> Table:
     """Separate the titles, in a row or in the last comment, from the rows of data."""
     rows = table.rows
-    for position, row in enumerate(rows[: tables.MAX_TITLE_ROWS]):
-        values = sum(c[:1].isdigit() or is_join(c) is not None for c in row.cells)
-        if len(row.cells) > 2 and values > 1 and _has_number(row):
-            break  # it is data, unlike a title such as "Measured in March 2024"
-        if len(row.cells) < 3 or _has_number(row):
-            continue
-        is_wanted = not set(columns.values()).isdisjoint(row.cells)
-        is_known = is_wanted or len(set(map(_role, row.cells)) - {""}) > 1
-        is_above_data = any(map(_has_number, rows[position + 1 : position + 2]))
-        if is_known or is_above_data:
-            remarks = [*table.comments, *rows[: position + 1]]
-            return _with_joined_dates(table.below(position)._replace(comments=remarks))
+    position = _header_position(rows[: tables.MAX_TITLE_ROWS + 1], columns)
+    if position is not None:
+        above = rows[:position]
+        remarks = [*table.comments, *above, rows[position]]
+        titled = table.below(position)._replace(comments=remarks)
+        for row, first in product(above, titled.rows[:1]):
+            if _is_like(row, first):
+                raise FormatError(f"{row} looks like data, but a header follows it")
+        return _with_joined_dates(titled)
     comment = table.last_comment()
     untitled_cells = len(rows[0].cells) - len(comment)  # a space may split a date
     if sum(map(bool, map(_role, comment))) > 1 and untitled_cells in (0, 1):
@@ -90,6 +87,30 @@ def is_join(cell: str) -> bool | None:
     words = set(words_of(cell)) - {"node", "peer"}
     is_known = words and (words <= JOIN_WORDS or words <= LEAVE_WORDS)
     return words <= JOIN_WORDS if is_known else None
+
+
+def _header_position(rows: list[Row], columns: Columns) -> int | None:
+    """Return the first row with known titles, or else the words above the numbers."""
+    worded = [n for n, row in enumerate(rows) if row.cells[2:] and not _has_number(row)]
+    for position in worded:
+        titles = rows[position].cells
+        roles = set(map(_role, titles)) - {""}
+        if len(roles) > 1 or not set(columns.values()).isdisjoint(titles):
+            return position
+    numbered = (n for n, row in enumerate(rows) if row.cells[2:] and _has_number(row))
+    position = next(numbered, 0) - 1
+    return position if position in worded else None
+
+
+def _is_like(row: Row, data: Row) -> bool:
+    """Return whether a row has the width of the data, and numbers where it has."""
+    cells = zip(row.cells, data.cells, strict=False)
+    is_aligned = all(_is_number(a) == _is_number(b) for a, b in cells)
+    return row.width == data.width and _has_number(row) and is_aligned
+
+
+def _is_number(cell: str) -> bool:
+    return parse_number(cell) is not None
 
 
 def _has_number(row: Row) -> bool:
@@ -171,9 +192,10 @@ def _event_columns(trace: Table) -> list[int]:
     """Return the columns in which most cells are words for joining or leaving."""
     sample = trace.rows[:100]
     columns = []
-    for column, cell in enumerate(sample[0].cells):
+    for column in range(Table(sample).width()):
         known = sum(is_join(row.cell(column)) is not None for row in sample)
-        if 2 * known > len(sample) and (column or len(cell) > 1):  # "u" may be a name
+        may_be_name = column == 0 and len(sample[0].cell(0)) == 1  # such as "u"
+        if 2 * known > len(sample) and not may_be_name:
             columns.append(column)
     return columns
 

@@ -15,7 +15,9 @@ from p2pkit.observe.inputs.edge_pajek import pajek_graph
 from p2pkit.observe.inputs.edges import Edges, Options, edges_of
 from p2pkit.observe.inputs.tables import FormatError, Table, parse_number, require_size
 
-_BANNER = re.compile(r"(?m)^[ \t]*%+[ \t]*matrixmarket\s+matrix\s+(coordinate|array)")
+MATRIX_MARKET_BANNER = re.compile(
+    r"(?im)^[ \t]*%+[ \t]*MatrixMarket\s+matrix\s+(?P<format>coordinate|array)"
+)
 
 
 def edges_in_xml(data: bytes) -> Edges:
@@ -38,8 +40,8 @@ def edges_in_graph_format(text: str, options: Options) -> Edges | None:
         if is_pajek:
             return _edges_in_graph("Pajek", pajek_graph(text))
         return _edges_in_graph("GML", _parse_gml(text))
-    if banner := _BANNER.search(start):
-        return _parse_matrix_market(text, banner[1], options)
+    if banner := MATRIX_MARKET_BANNER.search(start):
+        return _parse_matrix_market(text, banner["format"], options)
     return None
 
 

@@ -15,6 +15,9 @@ ENDPOINT_TITLES = (
 )  # fmt: skip
 """Pairs of header words that name an edge's endpoints, most reliable first."""
 
+SUFFIXES = (("1", "2"), ("a", "b"))
+"""The ends of titles such as ``node1`` and ``node2``, if no ``node3`` follows."""
+
 NODE_WORDS = frozenset(
     {"node", "peer", "host", "id", "name", "ip", "addr", "address", "user", "vertex"}
     | {"router", "as", "asn", "label", "end", "endpoint", "site", "nodeid"}
@@ -44,6 +47,7 @@ def with_header(table: Table, options: Options) -> Table:
             titles = {row.cells[column] for column in ends}
             if titles & (names | above.values(*ends)):
                 continue  # an edge between nodes that are named like titles
+            # "node1" and "u" are titles, but may be names beside "node7" and "w".
             stems = {title[:-1] for title in titles if title[-1] in "12abABuv"}
             alike = (name[:-1] in stems for name in names if not name.isdecimal())
             if row.cells[0] and any(alike):
@@ -55,6 +59,7 @@ def with_header(table: Table, options: Options) -> Table:
 
 
 def _by_comment(table: Table, options: Options, wanted: set[str]) -> Table | None:
+    """Take the titles from the last comment; return None if it holds none."""
     comment = table.last_comment()
     ends = _titled_ends(comment, wanted)
     is_plain = all(word[:1].isalpha() and word[-1] not in ":,." for word in comment)
@@ -73,7 +78,7 @@ def endpoint_columns(titles: Sequence[str]) -> tuple[int, int] | None:
     """Return the columns with titles such as ``src_ip`` and ``dst_ip``, or None."""
     words = [words_of(title) for title in titles[:100]]
     is_series = any(title[1:] in (["0"], ["3"], ["c"]) for title in words)
-    for pair in ENDPOINT_TITLES if is_series else (*ENDPOINT_TITLES, "12", "ab"):
+    for pair in ENDPOINT_TITLES if is_series else (*ENDPOINT_TITLES, *SUFFIXES):
         a, b = (
             [
                 (len(title), column)
@@ -121,13 +126,20 @@ def _by_content(table: Table, header: bool | None) -> Table:
     names_weights = has_weights(titled, 2) and are_numbers(titled.values(2))
     if has_untitled_index or names_weights or (header and not start):
         return titled
-    *sizes, count = first.cells
-    ids = titled.values(0, 1).union(sizes) if count == str(len(rest)) != "1" else {""}
-    if all(map(str.isdecimal, ids)) and set(sizes) == {max(ids, key=int)}:
+    if _may_count(first, titled):
         raise FormatError(f"{first} may count the nodes and edges: {HEADER_HINT}")
     if any(name in row.cells for row in rest for name in first.cells[:2]):
         return table._replace(rows=table.rows[start:]) if header else table
     return titled if header or _stands_out(first, titled) else table
+
+
+def _may_count(first: Row, rest: Table) -> bool:
+    """Return whether a row may hold the numbers of the nodes and edges below it."""
+    *sizes, count = first.cells
+    if len(rest.rows) < 2 or count != str(len(rest.rows)):
+        return False
+    ids = rest.values(0, 1).union(sizes)
+    return all(map(str.isdecimal, ids)) and set(sizes) == {max(ids, key=int)}
 
 
 def _stands_out(first: Row, titled: Table) -> bool:

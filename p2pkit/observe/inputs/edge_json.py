@@ -12,8 +12,12 @@ from p2pkit.observe.inputs.edges import Edges, Options, edges_of
 from p2pkit.observe.inputs.tables import FormatError, require_size, table_from
 
 WRAPPER_KEYS = ("topology", "body", "graph", "elements", "network", "nodes", "data")
+"""Keys under which a document may nest the graph."""
+
 NODE_LISTS = ("nodes", "vertices", "hosts", "peers")
 EDGE_LISTS = ("edges", "links", "connections")
+NAME_KEYS = ("id", "node", "name", "peer")
+"""Keys under which a record that lists neighbors may name its own node."""
 
 
 def edges_in_json(value: Any, options: Options) -> Edges:
@@ -35,9 +39,20 @@ def edges_in_json(value: Any, options: Options) -> Edges:
     for key in WRAPPER_KEYS:
         if "columns" not in value and _holds_a_graph(value.get(key)):
             return edges_in_json(value[key], options)
+    if _is_by_row_number(value, options):
+        return _parse_records(list(value.values()), options)
     if rows := _pandas_rows(value, options):
         return _parse_list(rows, options._replace(header=True))
     return _parse_adjacency(value, is_stated=options.form == "adjacency")
+
+
+def _is_by_row_number(value: dict[str, Any], options: Options) -> bool:
+    """Return whether an object is a table that pandas wrote with ``orient="index"``."""
+    is_numbered = all(map(str.isdecimal, value))
+    if not is_numbered or not all(isinstance(row, dict) for row in value.values()):
+        return False
+    titles = list(next(iter(value.values())))
+    return bool(options.columns or endpoint_columns(titles))
 
 
 def _pandas_rows(value: dict[str, Any], options: Options) -> list[list[Any]]:
@@ -48,13 +63,13 @@ def _pandas_rows(value: dict[str, Any], options: Options) -> list[list[Any]]:
     if not all(isinstance(member, dict | list) for member in members):
         return []
     series = [[*m.values()] if isinstance(m, dict) else m for m in members]
-    if all(isinstance(m, dict) and list(m) == list(value) for m in members):
+    is_matrix = all(isinstance(m, dict) and list(m) == list(value) for m in members)
+    if is_matrix:
         return [["", *value], *map(list, zip(value, *series, strict=True))]
+    # Nodes list each other, and titles do not.
     are_titles = value.keys().isdisjoint(map(str, chain.from_iterable(members)))
     if are_titles and (options.columns or endpoint_columns(list(value))):
         return [list(value), *map(list, zip(*series, strict=True))]
-    if are_titles and endpoint_columns(list(map(str, members[0]))):  # orient="index"
-        return [list(members[0]), *series] if isinstance(members[0], dict) else []
     return []
 
 
@@ -89,7 +104,10 @@ def _are_lists_by_index(rows: list[list[Any]]) -> bool:
     is_mutual = bool(links) and all(a != b and (b, a) in links for a, b in links)
     are_pairs = is_mutual and set(map(len, rows)) == {2}
     if are_pairs and set(map(frozenset, rows)) != set(map(frozenset, links)):
-        raise FormatError('its pairs fit two forms: pass format="edges" or "adjacency"')
+        raise FormatError(
+            'the pairs may be edges or neighbors by index: pass format="edges" or '
+            '"adjacency" to read_topology'
+        )
     return is_mutual
 
 
@@ -102,15 +120,19 @@ def _parse_records(items: list[dict[str, Any]], options: Options) -> Edges:
         nodes = [fields for fields in elements if not endpoint_columns(list(fields))]
         records = [f for f in elements if endpoint_columns(list(f))] or elements
     key = next((key for key in records[0] if key.lower() in NEIGHBOR_WORDS), "")
-    for name_key in ("id", "node", "name", "peer") if key else ():
+    for name_key in NAME_KEYS if key else ():
         if name_key in records[0]:
             lists = {_name(r[name_key]): r.get(key, []) for r in records}
             return _parse_adjacency(lists, is_stated=True)
-    table = tables.table_of_json([{k: _name(v) for k, v in r.items()} for r in records])
+    flat = [{key: _name(record[key]) for key in record} for record in records]
+    table = tables.table_of_json(flat)
     keys = table.rows[0].cells
     ends = options.columns or endpoint_columns(keys)
     if not ends:
-        raise FormatError(f"none of the keys {brief(keys)} is an end: pass columns=")
+        raise FormatError(
+            f"cannot tell which of the keys {brief(keys)} are the ends of edges: pass "
+            "columns= to read_topology"
+        )
     edges = edges_in_table(table, Options(columns=ends, header=True))
     return _with_nodes(nodes, edges) if nodes else edges
 
@@ -147,22 +169,16 @@ def _parse_adjacency(lists: Mapping[Any, Any], *, is_stated: bool) -> Edges:
 
 
 def _with_nodes(listed: Any, edges: Edges) -> Edges:
-    """Add a count, mapping or list of nodes, and name all by their labels if any."""
-    if isinstance(listed, int):
-        require_size(listed, 0)
-        listed = range(listed)
-    elif isinstance(listed, dict):
-        fields = {key: v for key, v in listed.items() if isinstance(v, dict)}
-        listed = [{"id": key} | fields.get(key, {}) for key in listed]
-    nodes = [node if isinstance(node, dict) else {"id": node} for node in listed]
-    nodes = [n["data"] | n if isinstance(n.get("data"), dict) else n for n in nodes]
+    """Add the listed nodes, and name all nodes by their labels if those differ."""
+    nodes = _node_records(listed)
     choices = [
         [str(_name(node[key])).strip() for node in nodes]
         for key in ("id", "key", "name", "label", "value")
         if all(key in node for node in nodes)
     ]
     for ids in (*choices, list(map(str, range(len(nodes))))):  # D3 links by position
-        if len(set(ids)) == len(set(ids).union(edges.names)) == len(nodes):
+        are_distinct = len(set(ids)) == len(nodes)
+        if are_distinct and set(ids).issuperset(edges.names):
             break
     else:
         unknown = sorted(set(edges.names).difference(*choices[:1]))
@@ -171,6 +187,23 @@ def _with_nodes(listed: Any, edges: Edges) -> Edges:
     name = dict(zip(ids, names if len(set(names)) == len(ids) else ids, strict=True))
     pairs = ((name[a], name[b]) for a, b in edges.pairs)
     return edges_of("nodes and edges", pairs, name.values())
+
+
+def _node_records(listed: Any) -> list[dict[str, Any]]:
+    """Return an object for each node in a count, a mapping by id, or a list."""
+    if isinstance(listed, int):
+        require_size(listed, 0)
+        listed = range(listed)
+    elif isinstance(listed, dict):
+        listed = [
+            {"id": key} | (fields if isinstance(fields, dict) else {})
+            for key, fields in listed.items()
+        ]
+    records = [node if isinstance(node, dict) else {"id": node} for node in listed]
+    return [
+        record["data"] | record if isinstance(record.get("data"), dict) else record
+        for record in records
+    ]
 
 
 def labels_of(nodes: Sequence[Mapping[str, Any]]) -> list[str]:

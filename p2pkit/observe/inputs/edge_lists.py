@@ -3,12 +3,14 @@
 import re
 from collections.abc import Iterator
 
-from p2pkit.observe.inputs import edge_headers, edges
+from p2pkit.observe.inputs import edge_headers, edges, tables
 from p2pkit.observe.inputs.edge_matrices import resembles_matrix
 from p2pkit.observe.inputs.edges import ARROW, ATTRIBUTES, Options, Reading, kinds_of
-from p2pkit.observe.inputs.tables import FormatError, Table, are_numbers, similar_names
+from p2pkit.observe.inputs.tables import FormatError, Row, Table, are_numbers
 
 FLAG_WORDS = frozenset({"connected", "linked", "adjacent", "exists"})
+"""Titles of a column that may say that some rows are no edges."""
+
 _NO_NAME = re.compile(rf'|{ATTRIBUTES.pattern}|[(\[]".*|.*([^:]:|[,;|]|({ARROW}).*)')
 """What a cell is or holds if its line was split in the wrong places."""
 
@@ -30,7 +32,7 @@ def parse_edge_list(table: Table, options: Options) -> Iterator[Reading]:
     if is_stated:
         yield Reading(graph)
         return
-    doubt = _doubt_about_names(table, graph, a, b) or similar_names(graph.names)
+    doubt = _doubt_about_names(table, graph, a, b) or tables.similar_names(graph.names)
     if not ends:
         doubt = doubt or _doubt_about_columns(table, a)
     yield Reading(graph, 'format="edges"', doubt)
@@ -81,14 +83,23 @@ def _doubt_about_names(table: Table, graph: edges.Edges, a: int, b: int) -> str:
         flags = table.values(column) if title.lower() in FLAG_WORDS else ()
         if any(flag.lower() in ("0", "false", "no") for flag in flags):
             return f"the column {title!r} denies some edges"
-    for row, others in (rows[0], rows[1:]), (rows[-1], rows[:-1]):  # such as totals
-        ends = names & {row.cells[a], row.cells[b]}
-        new = {end for end in ends if all(end not in other.cells for other in others)}
-        is_total = any(name.lower() in ("total", "sum") for name in new)
-        kinds = kinds_of(names - new) if len(new) == 2 <= len(others) else set()
-        if is_total or (len(kinds) == 1 and kinds != kinds_of(new)):
+    for row, others in (rows[0], rows[1:]), (rows[-1], rows[:-1]):
+        if _is_stray((row.cells[a], row.cells[b]), others, names):
             return f"{row} does not look like the other edges"
     return ""
+
+
+def _is_stray(ends: tuple[str, str], others: list[Row], names: set[str]) -> bool:
+    """Return whether a row holds totals, or two new names unlike all the others."""
+    new = {
+        end for end in names & {*ends} if all(end not in row.cells for row in others)
+    }
+    if ends[0] in new and tables.is_summary(ends[0]):
+        return True
+    if len(new) < 2 or len(others) < 2:
+        return False
+    usual = kinds_of(names - new)
+    return len(usual) == 1 and usual != kinds_of(new)
 
 
 def _other_meaning(name: str, names: set[str]) -> str:
@@ -141,6 +152,7 @@ def _may_be_shifted(table: Table, start: int) -> bool:
     """Return whether an index or a weight may stand before the ends of the edges."""
     if edge_headers.has_weights(table, start + 2) or "" in table.values(start + 2):
         return False
+    # The ends of edges share more names than other columns do.
     if table.shared(start + 1, start + 2) > max(1, table.shared(start, start + 1)):
         return True
     is_index = edges.counts_up([row.cells[start] for row in table.rows])

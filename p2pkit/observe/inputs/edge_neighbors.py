@@ -14,6 +14,7 @@ from p2pkit.observe.inputs.edges import Options, Reading, kind_of, kinds_of
 from p2pkit.observe.inputs.tables import FormatError, Row, Table, are_numbers
 
 _LIST = re.compile(rf"""{tables.GROUP}|\[.*".*\]|\{{[^{{}}]*\}}""")
+_SPACES_HINT = "one name or several: put one in quotes, or commas between several"
 _COMMAS = str.maketrans(";|", ",,")
 _NUMBER = re.compile(r"(?<![\w.-])\d+(\.\d+)?(?![\d.])")
 
@@ -30,14 +31,15 @@ def parse_adjacency_list(table: Table, options: Options) -> Iterator[Reading]:
     else:
         return
     name_of = edges.plain_names(set(chain.from_iterable(row.cells for row in rows)))
-    padding = ("", "NaN") if table.separator == " " else ("",)  # of pandas
+    # Between spaces, pandas fills short rows with NaN.
+    padding = ("", "NaN") if table.separator == " " else ("",)
     lists = []
     for row in rows:
         if row.cells[0] in padding:
             raise FormatError(f"{row} names no node: add one, or delete the line")
         lists.append([name_of[cell] for cell in row.cells if cell not in padding])
     if column or not doubt:
-        doubt = _doubt_about_weights(rows, lists) or doubt
+        doubt = "; ".join(filter(None, [doubt, _doubt_about_weights(rows, lists)]))
     pairs = chain.from_iterable(product(names[:1], names[1:]) for names in lists)
     graph = edges.edges_of("adjacency list", pairs, (names[0] for names in lists))
     yield Reading(graph, 'format="adjacency"', doubt, is_proven=not doubt)
@@ -91,11 +93,15 @@ def _list_texts(cells: set[str], nodes: set[str]) -> dict[str, str]:
 
 def _spaces_separate(texts: Iterable[str], nodes: set[str], has_colons: bool) -> bool:
     """Return whether spaces stand between names, and not as in ``Los Angeles``."""
-    for word in (word for text in texts if " " in text for word in text.split()):
-        is_title = len(word) > 1 and word.istitle() and word[0] != '"'
-        if word in nodes or kind_of(word) != "word" or (has_colons and not is_title):
-            return True
-    return False
+    spaced = [text for text in texts if " " in text]
+    if any(not nodes.isdisjoint(text.split()) for text in spaced):
+        return True
+    unquoted = {
+        word for text in spaced for word in text.split() if word[0] not in "\"'"
+    }
+    if has_colons:  # the manual's form, in which only capitals suggest a longer name
+        return not any(kind_of(w) == "word" and w[1:] and w.istitle() for w in unquoted)
+    return "word" not in kinds_of(unquoted)
 
 
 def _split_neighbors(table: Table, column: int) -> tuple[list[Row], str]:
@@ -120,7 +126,7 @@ def _split_neighbors(table: Table, column: int) -> tuple[list[Row], str]:
                 names = words if is_split else names
                 is_whole = has_commas and nodes.isdisjoint(words)
                 if not (is_spaced if is_split else is_whole):
-                    doubt = f"{cell[:60]!r} in {row} may be one name or several"
+                    doubt = f"{cell[:60]!r} in {row} may be {_SPACES_HINT}"
             others += filter(None, names)
         rows.append(Row(row.line, (row.cell(column - 1), *others)))
     return rows, doubt
@@ -166,10 +172,14 @@ def _may_alternate(rows: Sequence[Row], nodes: set[str]) -> bool:
     are_unlike = kinds_of(neighbors | nodes).isdisjoint(kinds_of(weights))
     is_mirrored = all((b, a, weight) in triples for a, b, weight in triples)
     if is_mirrored or (are_unlike and len(triples) > 1 and not weights <= nodes):
-        raise FormatError(f"{rows[0]} has weights after names: write an edge list")
+        raise FormatError(
+            f"{rows[0]} has weights after its names: write an edge list, or put a name "
+            "in quotes if the number is a part of it"
+        )
     return neighbors <= nodes or bool(nodes & neighbors and not nodes & weights)
 
 
 def _outline(name: str) -> str:
     """Return a name's punctuation, with ``a`` for a word and ``0`` for a number."""
-    return re.sub(r"\w+", lambda word: "0" if word[0][0].isdecimal() else "a", name)
+    without_words = re.sub(r"\b[^\W\d]\w*", "a", name)
+    return re.sub(r"\d\w*", "0", without_words)

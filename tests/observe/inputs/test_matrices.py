@@ -150,6 +150,21 @@ def test_other_costs_are_edges(read, rows, count):
     assert read(rows).number_of_edges() == count
 
 
+@pytest.mark.parametrize(
+    ("old", "new", "cause"),
+    [
+        ("h17,", "H17,", r"'h17' and line 19 \('H17 "),
+        ("h29,", "Total,1,1\nh29,", r"'h29' and line 31 \('Total "),
+    ],
+)
+def test_the_first_label_that_differs_is_named(read, old, new, cause):
+    graph = nx.cycle_graph(f"h{node}" for node in range(30))
+    text = nx.to_pandas_adjacency(graph).to_csv(lineterminator="\n")
+
+    with pytest.raises(P2PError, match=cause):
+        read([text.replace(f"\n{old}", f"\n{new}")])
+
+
 def test_labels_that_count_up_do_not_name_the_ends_of_edges(read):
     labels = ["node1", "node2", "node3", "node4"]
 

@@ -121,9 +121,12 @@ def test_a_cell_that_may_be_one_name_or_two_is_refused(read, first):
         read(f"node,neighbors\n{first},Boston\nBoston,Los Angeles")
 
 
-def test_capitalized_words_after_a_colon_may_be_one_name(read):
-    with pytest.raises(P2PError, match=r"'Los Angeles' .* one name or several"):
-        read("Boston: Los Angeles\nReno: Los Angeles")
+@pytest.mark.parametrize("name", ["Los Angeles", "Rio de Janeiro"])
+def test_capitalized_words_after_a_colon_are_one_name_in_quotes(read, name):
+    with pytest.raises(P2PError, match=r"one name or several: put one in quotes"):
+        read(f"Boston: {name}\nReno: Boston")
+
+    assert list(read(f'Boston: "{name}"\nReno: Boston')) == ["Boston", "Reno", name]
 
 
 @pytest.mark.parametrize("container", [list, tuple, set, np.array])

@@ -208,6 +208,7 @@ def test_reads_numbered_nodes(read, text):
         ("Our lab\nann: bob\nbob: cid", "line 1 has no colon"),
         ("Lab\nann\tbob\nbob\tann\tcid\ncid", r"\nor: line 1 .* may be a title"),
         ("from,to,km\nPortland, OR,Reno,3\nReno,Erie,4", "more values than the header"),
+        ("from,to\na,b\nb,c\nGrand Total,c", "line 4 .* does not look like"),
         ("# nothing\n", "there is no edge"),
         ("graph G {\n  ann -- bob;\n}", "DOT is not read"),
         ("<graphml><graph></graphml>", "mismatched tag"),
@@ -265,10 +266,20 @@ def test_reads_neighbors_by_index(lists, graph):
     assert edges(read_topology(lists)) == edges(graph)
 
 
+def test_rows_by_index_are_read_by_their_keys():
+    rows = {
+        "0": {"from": "ann", "to": "bob"},
+        "1": {"w": 2, "to": "cid", "from": "bob"},
+    }
+
+    assert edges(read_topology(rows)) == edges(CLEAN)
+
+
 def test_reads_a_matrix_of_booleans(read):
     frame = nx.to_pandas_adjacency(nx.Graph(CLEAN), dtype=bool)
 
     assert edges(read(frame.to_csv())) == edges(read_topology(frame)) == edges(CLEAN)
+    assert edges(read(frame.to_csv().replace("True", "TRUE"))) == edges(CLEAN)
 
 
 def test_reads_data_frames_and_arrays():
