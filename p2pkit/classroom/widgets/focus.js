@@ -7,11 +7,12 @@ const CONTROLS = "button, .slider";
 
 // Jupyter holds the next cell in place, so a growing output would leave the window at the
 // top. Keep it in view until the reader acts, and above all its answer.
-function keepInView(box) {
+// The live view's widget.js has the same rule; a widget's script cannot import another.
+function keepInSight(box) {
   const reading = new AbortController();
   const scroll = () => {
     if (reading.signal.aborted) return;
-    const height = box.closest(".jp-WindowedPanel-outer")?.clientHeight ?? innerHeight;
+    const height = box.closest(".jp-WindowedPanel-outer")?.clientHeight;
     for (const part of [box, ...box.querySelectorAll(".p2pkit-answer:has(p)")]) {
       part.scrollIntoView({ block: part.offsetHeight > height ? "start" : "nearest" });
     }
@@ -46,7 +47,7 @@ function takeKeyboard(box, field) {
   new MutationObserver((_, observer) => {
     if (!button.disabled) return;
     observer.disconnect();
-    keepInView(box);
+    keepInSight(box);
     const now = document.activeElement;
     if (now === document.body || box.contains(now)) {
       (cell?.nextElementSibling ?? cell)?.focus({ preventScroll: true });
@@ -69,8 +70,8 @@ export default {
     const wait = (frames) => {
       const box = el.closest(".p2pkit-predict, .p2pkit-explore, .p2pkit-practice");
       if (box?.isConnected && box.querySelector(CONTROLS)) {
-        if (isAttended(box.closest(".jp-Cell"))) keepInView(box);
-        box.addEventListener("click", ({ target }) => target.closest(CONTROLS) && keepInView(box));
+        if (isAttended(box.closest(".jp-Cell"))) keepInSight(box);
+        box.addEventListener("click", ({ target }) => target.closest(CONTROLS) && keepInSight(box));
         const field = box.querySelector(".p2pkit-predict input:enabled");
         if (!field) return;
         keepKeys(box);

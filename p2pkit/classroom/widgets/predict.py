@@ -265,8 +265,8 @@ def _verdict(answer: Any, expected: Any, tolerance: float) -> str:
         ratio = abs(answer / expected)
         if ratio > _UNIT_FACTOR or ratio < 1 / _UNIT_FACTOR:
             size = "large" if ratio > 1 else "small"
-            hint = "Is it in the unit that the exercise asks for?"
-            return f"Your answer, {shown}, is far too {size}. {hint}"
+            hint = "If your method is right, check the unit."
+            return f"Your answer, {shown}, is wrong: far too {size}. {hint}"
     return f"Your answer, {shown}, is {mark}."
 
 
@@ -282,10 +282,13 @@ def _kind(value: object, number: str = "one number") -> str:
         return "None"
     name = type(value).__name__
     kind = f"an {name}" if name[0] in "aeiouAEIOU" else f"a {name}"
-    if isinstance(value, tuple | list | set) and value:
-        items = sorted({_kind(item, "numbers") for item in value})
-        return f"{kind} of {' and '.join(items)}"
-    return kind
+    if not isinstance(value, tuple | list | set):
+        return kind
+    items = [_kind(item, "numbers") for item in value]
+    if isinstance(value, set):
+        items.sort()
+    contents = " and ".join(dict.fromkeys(items))
+    return f"{kind} of {contents}" if items else f"an empty {name}"
 
 
 def _limits(expected: Any, tolerance: float) -> tuple[float, float]:

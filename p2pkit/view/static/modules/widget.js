@@ -124,6 +124,7 @@ function isAttended(cell) {
 
 // Jupyter scrolls before a cell has output, so a new view would play below the window's edge.
 // Keep it in sight while it grows, until the reader acts. Returns a function that stops this.
+// The lectures' focus.js has the same rule.
 function keepInSight(element) {
   const listening = new AbortController();
   let cell; // known once the element is on the page
