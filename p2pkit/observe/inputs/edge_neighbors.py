@@ -136,9 +136,11 @@ def _doubt_about_weights(rows: Sequence[Row], lists: Sequence[list[str]]) -> str
     """Say which neighbor may be a weight; raise if the rest of the file confirms it."""
     nodes = {names[0] for names in lists}
     is_paired = _may_alternate(rows, nodes)
+    if nodes.issuperset(chain.from_iterable(lists)):
+        return ""
     neighbors = set(chain.from_iterable(names[1:] for names in lists))
     leaves = neighbors - nodes
-    outlines = set(map(_outline, nodes)) if leaves else set()
+    outlines = set(map(_outline, nodes))
     has_lists = max(map(len, lists)) > 2
     are_numbered = has_lists and all(map(str.isdecimal, neighbors))
     has_edge_rows = has_lists and len(nodes) < len(rows)
