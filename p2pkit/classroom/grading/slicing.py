@@ -203,7 +203,7 @@ class Program:
     def skipped_uses(
         self, needed: Collection[Statement], kept: Collection[Statement]
     ) -> list[Statement]:
-        """Return the statements outside `kept` that may alter data of `needed`."""
+        """Return the calls for effect, outside `kept`, that use data of `needed`."""
         variables: set[str] = set()
         skipped = []
         for statement in self.statements:
@@ -320,7 +320,10 @@ def _executed_nodes(node: ast.AST) -> Iterator[ast.AST]:
 
 
 def _has_effect(node: ast.stmt) -> bool:
-    """Return whether a statement makes a call for its effect, other than for output."""
+    """Return whether a statement makes a call for its effect, other than for output.
+
+    An assignment does not count: `_modified` finds one such as ``x = table.pop()``.
+    """
     for part in _executed_nodes(node):
         match part:
             case ast.Expr(ast.Call(ast.Name(name))) if name in DISPLAY_FUNCTIONS:
