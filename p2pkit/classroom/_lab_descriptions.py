@@ -32,7 +32,7 @@ from p2pkit.textbook.guides.sentences import NameOf
 from p2pkit.textbook.guides.wording import listed
 from p2pkit.textbook.kademlia import hash_of
 
-_BASE_CLASSES = "p2pkit.classroom.labs"
+_LABS_PACKAGE = "p2pkit.classroom.labs"
 
 
 def _narrate(source: str, target: str, message: Any, name_of: NameOf) -> str:
@@ -100,7 +100,7 @@ GOSSIP = Description(
     colors=("Tell", "Known", "Digest", "Want"),
     useful=of_class("Tell"),
     _narration=Narration(sentences.rumor),
-    _maintenance=(_BASE_CLASSES, "begin", "spread"),
+    _maintenance=(_LABS_PACKAGE, "begin", "spread"),
 )
 
 SEARCH = Description(
@@ -169,7 +169,7 @@ def _draw_owner(overview: Overview) -> dict[str, Look]:
     key = keys[-1]
     size = 1 << overview.id_bits
     owner = min(overview.ids, key=lambda name: (overview.ids[name] - key) % size)
-    marker = Key(key, f"key {short(key, overview.id_bits)}", _KEY)
+    marker = Key(key, "key", _KEY)
     look = looks.get(owner, overview.looks[owner])
     return looks | {owner: look._replace(rings=[_OWNER], keys=[marker])}
 
@@ -194,7 +194,7 @@ CHORD = Description(
     ),
     useful=of_class("Found", "Store"),
     _narration=Narration(_narrate, requests=("Find",)),
-    _maintenance=(_BASE_CLASSES, "stabilize_once", "fix_fingers"),
+    _maintenance=(_LABS_PACKAGE, "stabilize_once", "fix_fingers"),
 )
 
 
@@ -229,7 +229,7 @@ KADEMLIA = Description(
     state=_BUCKETS,
     useful=of_class("Value", "Store"),
     _narration=Narration(_narrate, requests=("FindNode", "FindValue", "Store")),
-    _maintenance=(_BASE_CLASSES, "make_room"),
+    _maintenance=(_LABS_PACKAGE, "make_room"),
 )
 
 KEEPERS = replace(

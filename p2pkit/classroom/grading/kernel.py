@@ -55,6 +55,12 @@ class KernelLoader:
         self.note = "; ".join(filter(None, notes))
         return reply.verdict
 
+    def is_edited(self, check: Check) -> bool:
+        """Return whether the code of a check has changed since its visible case ran."""
+        code, _ = code_of_history(self._history.input_hist_raw, self.lab)
+        cells, _ = self._last.get(check.id, (None, 0.0))
+        return cells != _cells_for(check, code)
+
     def outdated_note(self, names: Collection[str]) -> str:
         """Return which of these classes must be defined again to see the last edit."""
         code, _ = code_of_history(self._history.input_hist_raw, self.lab)

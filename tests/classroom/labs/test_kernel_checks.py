@@ -181,3 +181,13 @@ def test_a_run_names_the_class_that_builds_on_an_old_cell(checked, cell):
 
     checked(base.replace("pass", "return"), cell)
     assert note in repr(checked.shown)
+
+
+def test_a_class_that_was_broken_after_its_checks_cannot_run(checked):
+    solution = {one.grade_id: one.source for one in export(COURSE.source("lab0_wire"))}
+    broken = solution["pinger"].replace("Pong(ping.number", "Pong(1 + ping.number")
+    checked(*solution.values(), 'assert lab.can_run("Pinger")')
+
+    checked(broken, 'assert not lab.can_run("Pinger")')
+
+    assert "Not yet: check 2.1 comes first" in repr(checked.shown)

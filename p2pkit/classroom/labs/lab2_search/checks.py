@@ -765,17 +765,15 @@ def _check_after_hit(subject: Subject, case: Case) -> Finding:
     asked = _start_search(node)
     node.hear(0, Hit(TITLE, 1))
     more = node.wait(10 * config.patience_s)
-    return seen_in(
-        node,
-        ask(
-            "after a hit it asks no more",
-            bool(asked) and not more,
-            "no message",
-            listed(more, node) if asked else "nothing was asked before",
-            "look for a hit after each wait",
-            2.0,
-        ),
+    finding = ask(
+        "after a hit it asks no more",
+        not more,
+        "no message",
+        listed(more, node),
+        "look for a hit after each wait",
+        2.0,
     )
+    return seen_in(node, only_if(asked, "it sent no ring", finding))
 
 
 # Checks 3.1 to 3.4: walkers.

@@ -118,7 +118,7 @@ class _SearchTracing(TracingContext):
 
         They are collected until that method ends, and at least for `Config.patience_s`.
         """
-        start = partial(type(node).search, node, text, *args, **options)  # type: ignore[attr-defined]
+        start = partial(type(node).search, node, text, *args, **options)  # type: ignore[misc]
         if self.sender is not None or node._async_tasks.current is not None:
             return start()  # the class calls it itself
 
