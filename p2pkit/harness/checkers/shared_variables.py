@@ -1,7 +1,7 @@
 """Variables that all nodes of a virtual run share, and whether a run changed them.
 
-These are class attributes, global variables and default arguments in the user's code.
-An installed library may keep caches in its own.
+These are class attributes, globals, variables of enclosing functions and default
+arguments in the user's code. An installed library may keep caches in its own.
 """
 
 import hashlib
@@ -85,6 +85,7 @@ def _variables(protocol: type) -> Iterator[tuple[str, Any]]:
         if name in namespace:
             yield name, namespace[name]
     for function in code.functions:
+        yield from _nonlocals_of(function).items()
         if function.__defaults__ or function.__kwdefaults__:
             owner = function.__qualname__.rpartition("<locals>.")[2]
             for name, parameter in inspect.signature(function).parameters.items():
@@ -135,6 +136,7 @@ def _user_code(protocol: type[Any]) -> _UserCode:
                 variables = list(_globals_of(value))
                 code.variables.extend(variables)
                 reached = [namespace.get(name) for namespace, name in variables]
+                reached += _nonlocals_of(value).values()
             todo += [(other, module) for other in reached]
     code.variables[:] = {(id(x[0]), x[1]): x for x in code.variables}.values()
     return code
@@ -150,6 +152,16 @@ def _globals_of(function: FunctionType) -> Iterator[tuple[Mapping[str, Any], str
             yield function.__globals__, name
         elif _is_own(value.__name__, function.__module__ or ""):
             yield from ((vars(value), attribute) for attribute in attributes)
+
+
+def _nonlocals_of(function: FunctionType) -> dict[str, Any]:
+    """Return the variables that a function takes from the functions around it."""
+    cells = zip(function.__code__.co_freevars, function.__closure__ or (), strict=True)
+    values = {}
+    for name, cell in cells:
+        with suppress(ValueError):  # not assigned yet
+            values[name] = cell.cell_contents
+    return values
 
 
 def _is_dependency(module: str, importer: str) -> bool:
@@ -193,9 +205,9 @@ def changes(
     if changed := sorted(_SHARED.get(protocol, set()).difference(accepted)):
         detail = (
             f"The variable {changed[0]} changed. All nodes share a global, a class "
-            "attribute or a default argument without a message, and it survives "
-            "crashes: create the value inside __init__. If the test shares it on "
-            f"purpose, pass accept_shared={[*accepted, changed[0]]} to the Trial."
+            "attribute, a closure or a default argument without a message, and it "
+            "survives crashes: create the value inside __init__. If the test shares it "
+            f"on purpose, pass accept_shared={[*accepted, changed[0]]} to the Trial."
         )
         if changed[1:]:
             detail += f" These changed too: {', '.join(changed[1:])}."

@@ -185,7 +185,7 @@ def dead_tasks(record: RunRecord) -> Iterator[Verdict]:
 
 
 def own_state(record: RunRecord) -> Iterator[Verdict]:
-    """A class attribute, global variable or default argument has changed.
+    """A class attribute, global variable, closure or default argument has changed.
 
     All nodes share it: keep the state on ``self`` instead. If the test shares it on
     purpose, pass its name in ``accept_shared``.

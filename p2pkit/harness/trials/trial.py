@@ -145,7 +145,7 @@ class Trial:
     max_handler_s : float
         A run fails if one handler of a node takes this many seconds of real time.
     accept_shared : sequence of str
-        Global variables, class attributes and default arguments that nodes may change:
+        Globals, class attributes, closures and default arguments that nodes may change:
         ``["CACHE", "Validator._cache"]``. A change to another makes a run inconclusive.
     **settings
         Settings of the protocol, and options of `Cluster`. If a setting is named like

@@ -81,6 +81,33 @@ class SharesDefault(Local):
         seen.append(value)
 
 
+def make_register(store, limit=10**6):
+    def keep(value):
+        store["x"] = value
+
+    class Enclosed(Local):
+        def write(self, value):
+            super().write(min(value, limit))
+            if store is not None:
+                keep(value)
+
+    return Enclosed
+
+
+def make_counter():
+    total = 0
+
+    def increment():
+        nonlocal total
+        total += 1
+
+    class Counts(Local):
+        def write(self, value):
+            increment()
+
+    return Counts
+
+
 @cache
 def squared(number):
     return number**2
@@ -106,6 +133,10 @@ def test_constants_caches_and_the_variables_of_a_property_are_not_shared():
     assert Trial(SharesNothing, CALLS, [records]).play(0)
 
 
+def test_a_closure_that_is_only_read_is_not_shared():
+    assert Trial(make_register(None), CALLS, []).play(0)
+
+
 def test_a_global_can_be_accepted():
     assert Trial(SharesGlobal, CALLS, [], accept_shared=["STORE"]).play(1)
 
@@ -122,6 +153,8 @@ def test_a_global_can_be_accepted():
         (SharesNamespace, "NAMESPACE"),
         (SharesCounter, "IDS"),
         (SharesDefault, "SharesDefault.write.seen"),
+        (make_register({}), "store"),
+        (make_counter(), "total"),
     ],
 )
 def test_shared_state_is_inconclusive_also_in_a_replay(protocol, name):

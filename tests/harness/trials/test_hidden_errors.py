@@ -190,7 +190,8 @@ def test_a_task_that_died_is_inconclusive(error, expected, outcome, plan, dying)
             return 0
 
     hosts = {}
-    found = Trial(Replica, {"read": None}, [], plan=plan).seeds(1, 1)
+    trial = Trial(Replica, {"read": None}, [], plan=plan, accept_shared=["hosts"])
+    found = trial.seeds(1, 1)
 
     assert found.outcome == outcome
     assert (error.__name__ in found.reason) == (outcome == "inconclusive")
