@@ -22,7 +22,7 @@ _REFUSED_BY_WINDOWS = str.maketrans('*?"<>|', "______")
 """Characters that do no harm, so that other systems keep them."""
 
 _OTHER_DEVICES = re.compile(
-    r"(CONIN\$|CONOUT\$|(CON|PRN|AUX|NUL|(COM|LPT)[0-9¹²³]) +)(?= *(\.|$))",
+    r"(CONIN\$|CONOUT\$|(CON|PRN|AUX|NUL|(COM|LPT)[0-9¹²³]) *)(?= *(\.|$))",
     re.IGNORECASE,
 )
 """The spellings of Windows devices that pathvalidate lets pass."""
@@ -54,6 +54,7 @@ def _sanitized(name: str) -> str:
     )
     if device := _OTHER_DEVICES.match(text):
         text = f"{device[0]}_{text[device.end() :]}"
+    text = text.encode()[:MAX_NAME_BYTES].decode(errors="ignore")  # the _ may not fit
     return text.rstrip(". ") or "_"
 
 

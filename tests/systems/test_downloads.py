@@ -4,7 +4,7 @@ import os
 from pathlib import PureWindowsPath
 
 import pytest
-from hypothesis import given
+from hypothesis import example, given
 from hypothesis import strategies as st
 
 from p2pkit.systems._downloads import local_names, safe_name
@@ -15,7 +15,7 @@ from p2pkit.systems.ipfs.service import add_path, write_path
 
 DEVICES = {"CON", "NUL", "COM1", "LPT²", "CONIN$", "CONOUT$"}
 PARTS = [
-    *DEVICES,
+    *sorted(DEVICES),
     "nul",
     "C:",
     "..",
@@ -31,6 +31,8 @@ PARTS = [
 
 
 @given(st.lists(st.sampled_from(PARTS), max_size=5).map("".join))
+@example("LPT² ")
+@example("COM1." + "é" * 200)
 def test_a_safe_name_is_a_plain_file_on_windows(name):
     safe = safe_name(name)
 
