@@ -6,8 +6,9 @@ unless one of the messages below applies.
 
 A student may upload between the worksheet and the download, or between the download and
 a copy of it. File dates show both, and the time is then an interval. They miss a
-worksheet that was edited or copied, a download that was packed again, and a copy from a
-server whose time zone is ahead of the course's.
+worksheet that was edited or copied, or saved within `TRANSFER_S` before the download, a
+download that was packed again, and a copy from a server whose time zone is ahead of the
+course's.
 """
 
 from __future__ import annotations

@@ -70,10 +70,11 @@ def test_three_labs_with_a_written_answer(
         write_ring_lab(tmp_path / "labs", slug)
         shift = 100 * at * (platform == "moodle")  # numbers differ by assignment
         classes[slug] = [one._replace(number=one.number + shift) for one in people]
-        files[f"{slug}.csv"] = roster(platform, classes[slug])[0]
+        sheet, _ = roster(platform, classes[slug])
+        files[f"{slug}.csv"] = sheet.replace("Lab 1 (77)", f"{slug} ({77 + at})")
         settings += (
             f'[labs.{slug}]\ndue = {DUE}\ngradebook = "{slug}.csv"\nweight = {at + 1}\n'
-            'grade_column = "Lab 1"\n'
+            f'grade_column = "{slug}"\n'
         )
     by_hand = "student,lab,check,attempt,points,comment,late_days\n"
     by_hand += "".join(f"s1,{it},,,,,1\n" for it in SLUGS if platform == "canvas")
@@ -120,6 +121,6 @@ def test_three_labs_with_a_written_answer(
         taken = (
             moodle_import(text, 20, {})
             if platform == "moodle"
-            else canvas_import(text)["Lab 1 (77)"]
+            else canvas_import(text)[f"{slug} ({77 + SLUGS.index(slug)})"]
         )
         assert taken == {one.number: 18 if one.login == "s1" else 20 for one in group}
