@@ -42,6 +42,11 @@ class SavedState(NamedTuple):
     address: Address
     data: bytes
 
+    @property
+    def sha256(self) -> str:
+        """The hash of the data, which names its file."""
+        return sha256(self.data).hexdigest()
+
 
 class _Entry(msgspec.Struct):
     node: str
@@ -78,7 +83,7 @@ def write_backup(
             "that has save and restore"
         )
         raise BackupError(reason)
-    entries = [_Entry(d.node, d.address, sha256(d.data).hexdigest()) for d in disks]
+    entries = [_Entry(d.node, d.address, d.sha256) for d in disks]
     manifest = _Manifest(VERSION, protocol.__name__, entries, date_s)
     text = msgspec.json.format(msgspec.json.encode(manifest)) + b"\n"
     try:

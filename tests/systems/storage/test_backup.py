@@ -205,6 +205,7 @@ def test_a_backup_that_could_undo_a_write_is_refused(tmp_path, store):
     with settled_cluster(protocol, 3, 7, **settings) as new:
         put(new, 1, b"a" if store == "set" else b"b")
         written = new.call(1, read, (key(1),))
+        new.backup(tmp_path / "precaution")
 
         with pytest.raises(P2PError, match=r"could undo writes.*written 1 key"):
             new.restore(tmp_path)
