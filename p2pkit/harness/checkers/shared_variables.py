@@ -119,15 +119,15 @@ def _user_code(protocol: type[Any]) -> _UserCode:
         if id(value) in seen:
             continue
         seen[id(value)] = value
+        if isinstance(value, type | FunctionType) and hasattr(value, "__wrapped__"):
+            todo.append((value.__wrapped__, importer))
         if isinstance(value, property):
             todo += [(value.fget, importer), (value.fset, importer)]
         elif isinstance(value, staticmethod | classmethod):
             todo.append((value.__func__, importer))
         elif not isinstance(value, type | FunctionType):
             todo.append((type(value), importer))
-        elif hasattr(value, "__wrapped__"):
-            todo.append((value.__wrapped__, importer))
-        elif _is_own(module := value.__module__ or "", importer):
+        elif _is_own(module := _defining_module(value), importer):
             if isinstance(value, type):
                 code.classes.append(value)
                 reached = [*value.__mro__, *vars(value).values()]
@@ -140,6 +140,13 @@ def _user_code(protocol: type[Any]) -> _UserCode:
             todo += [(other, module) for other in reached]
     code.variables[:] = {(id(x[0]), x[1]): x for x in code.variables}.values()
     return code
+
+
+def _defining_module(value: type | FunctionType) -> str:
+    """Return the module with the code, whatever `functools.wraps` has copied."""
+    if isinstance(value, FunctionType):
+        return str(value.__globals__.get("__name__") or value.__module__ or "")
+    return value.__module__ or ""
 
 
 def _globals_of(function: FunctionType) -> Iterator[tuple[Mapping[str, Any], str]]:

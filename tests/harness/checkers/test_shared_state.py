@@ -5,7 +5,7 @@ import logging
 import re
 import sys
 from enum import Flag
-from functools import cache
+from functools import cache, wraps
 from itertools import count
 from types import SimpleNamespace
 
@@ -108,6 +108,21 @@ def make_counter():
     return Counts
 
 
+def recorded(method):
+    calls = []
+
+    @wraps(method)
+    def wrapper(self, value):
+        calls.append(value)
+        return method(self, value)
+
+    return wrapper
+
+
+class SharesInDecorator(Local):
+    write = recorded(Local.write)
+
+
 @cache
 def squared(number):
     return number**2
@@ -155,6 +170,7 @@ def test_a_global_can_be_accepted():
         (SharesDefault, "SharesDefault.write.seen"),
         (make_register({}), "store"),
         (make_counter(), "total"),
+        (SharesInDecorator, "calls"),
     ],
 )
 def test_shared_state_is_inconclusive_also_in_a_replay(protocol, name):
