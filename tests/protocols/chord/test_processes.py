@@ -82,8 +82,9 @@ def test_restarted_node_keeps_its_id_and_values() -> None:
 @thorough
 def test_rings_merge_automatically_after_a_partition() -> None:
     with Cluster(
-        Chord, nodes=16, processes=4, seed=7, timeout_s=30.0, lookup="recursive",
+        Chord, nodes=16, processes=4, seed=7, lookup="recursive",
         virtual_nodes=2, stabilize_s=0.5, seek_s=0.5, replicate_s=1.0,
+        cluster_timeout_s=30.0,
     ) as cluster:  # fmt: skip
         cluster.wait_ready()
         with cluster.partition([range(8), range(8, 16)]):
