@@ -124,13 +124,14 @@ def _(user):
     user.wait(5)
     assert user.looks["n03"].badge == credit
     victim = user.until(lambda: [x for x in user.colored("computing") if x != "n03"])[0]
-    task = user.cluster[victim].inspect()["task"]
-    user.do("kill", node=victim)
+    task = user.until(lambda: user.cluster[victim].inspect()["task"])
     trace = user.cluster.trace
-    (late,) = user.until(
-        lambda: [x for x in trace.of(TaskFailed) if x.event.task == task], 12
+    (host,) = [x.event.host for x in trace.of(Issued) if x.event.task == task]
+    user.do("kill", node=victim)  # on sockets, it may be at its next task by then
+    late, *_ = user.until(
+        lambda: [x for x in trace.of(TaskFailed) if x.event.host == host], 12
     )
-    unit = task.rpartition("_")[0] + "_"
+    unit = late.event.task.rpartition("_")[0] + "_"
     user.until(
         lambda: any(
             x.at_s >= late.at_s and x.event.task.startswith(unit)
