@@ -116,6 +116,15 @@ def _(user):
     user.act("search", "n01", ok=False)
 
 
+def freeze_at_a_task(cluster, volunteer):
+    """Return the volunteer's task, if any. A click can take longer than a task does."""
+    cluster.pause(volunteer)
+    task = cluster.details(volunteer)["task"]
+    if not task:
+        cluster.resume(volunteer)
+    return task
+
+
 @hints("boinc", "Make a volunteer lie", "Kill a volunteer")
 def _(user):
     user.act("become", "n03")
@@ -124,14 +133,15 @@ def _(user):
     user.wait(5)
     assert user.looks["n03"].badge == credit
     victim = user.until(lambda: [x for x in user.colored("computing") if x != "n03"])[0]
-    task = user.until(lambda: user.cluster[victim].inspect()["task"])
+    task = user.until(lambda: freeze_at_a_task(user.cluster, victim))
+    user.do("kill", node=victim)
     trace = user.cluster.trace
-    (host,) = [x.event.host for x in trace.of(Issued) if x.event.task == task]
-    user.do("kill", node=victim)  # on sockets, it may be at its next task by then
-    late, *_ = user.until(
-        lambda: [x for x in trace.of(TaskFailed) if x.event.host == host], 12
+    (issued,) = [x for x in trace.of(Issued) if x.event.task == task]
+    (late,) = user.until(
+        lambda: [x for x in trace.of(TaskFailed) if x.event.task == task]
     )
-    unit = late.event.task.rpartition("_")[0] + "_"
+    assert 9.9 < late.at_s - issued.at_s < 12
+    unit = task.rpartition("_")[0] + "_"
     user.until(
         lambda: any(
             x.at_s >= late.at_s and x.event.task.startswith(unit)
