@@ -34,6 +34,7 @@ MIN_DIFFERENCE = 10
 
 VALUES = [bytes([one]) * VALUE_BYTES for one in range(OPERATIONS)]
 UNEXPLAINED = "not identified"
+CONVERGED = {"converged": "inherited"}  # no removal changes the first routing tables
 
 Read = Callable[[], float]
 """Returns the fraction of operations that succeed now."""
@@ -187,7 +188,7 @@ TOPICS = {
         "put and get",
         values,
         maintenance_s=3900.0,
-        options={"converged": True},
+        options=CONVERGED,
     ),
     "chord": Topic(
         textbook.Chord,
@@ -211,7 +212,7 @@ TOPICS = {
         ],
         "put and get",
         values,
-        options={"converged": True},
+        options=CONVERGED,
         settings={"replicas": 3},
     ),
     "rumor": Topic(

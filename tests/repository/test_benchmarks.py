@@ -8,7 +8,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from benchmarks import planted_bugs, release, report
+from benchmarks import planted_bugs, release, report, textbook
 from tests.repository import tree
 
 
@@ -25,6 +25,14 @@ def test_imports_from_this_project_succeed():
                     failed.append(f"{path.name}: {error}")
 
     assert not failed, "\n".join(failed)
+
+
+def test_a_dht_without_one_of_its_additions_starts_converged():
+    topic = textbook.TOPICS["kademlia"]
+    reduced = textbook.patched(topic.full, topic.rows[-1].removal)
+
+    with textbook.start(topic, reduced, seed=0) as cluster:
+        assert textbook.lookups(cluster)() == 1
 
 
 def test_only_a_missed_target_fails_a_benchmark(monkeypatch):
