@@ -39,7 +39,12 @@ def test_64_processes_start_converge_and_answer() -> None:
 @pytest.mark.parametrize("carrier", ["virtual", "real"])
 def test_a_thousand_nodes_converge_and_answer(carrier: str) -> None:
     with Cluster(
-        Kademlia, nodes=1_000, processes=4, carrier=carrier, seed=7, timeout_s=150
+        Kademlia,
+        nodes=1_000,
+        processes=4,
+        carrier=carrier,
+        seed=7,
+        cluster_timeout_s=150,
     ) as cluster:
         cluster.wait_ready()
 
