@@ -79,14 +79,27 @@ def as_queue_worker(timer: T, causes: Callable[[], Iterable[int]]) -> T:
 def as_maintenance(timer: T) -> T:
     """State that a timer sends nothing for any call, so that no cost mentions it.
 
-    No call waits for it either, though one may have started it.
+    No call waits for it or counts its messages, though one may have started it.
 
     Parameters
     ----------
     timer : Timer or Operation
         What ``ctx.after`` or `Protocol.spawn` has returned; it is returned again.
     """
-    return as_queue_worker(timer, tuple)
+    as_queue_worker(timer, _no_causes)
+    if isinstance(timer, NodeTimer):
+        timer._cause = 0
+    return timer
+
+
+def _no_causes() -> Iterable[int]:
+    return ()
+
+
+def is_maintenance(task: Any) -> bool:
+    """Return whether `as_maintenance` was given this task, or one that called it."""
+    stated = stated_of(task)
+    return stated is not None and stated.causes is _no_causes
 
 
 def stated_of(task: Any) -> Stated | None:

@@ -34,8 +34,8 @@ from p2pkit.core.call_sites import (
     CallSite,
     site_of,
 )
-from p2pkit.core.causes import as_maintenance, node_of, stated_of
-from p2pkit.core.driver import monotonic_of
+from p2pkit.core.causes import as_maintenance, is_maintenance, node_of, stated_of
+from p2pkit.core.driver import VIA_TIMER, monotonic_of
 from p2pkit.core.error_reports import NOT_ASYNCIO, USE_AWAIT, user_line
 from p2pkit.core.errors import LocalProtocolError, P2PError, RemoteProtocolError, brief
 from p2pkit.core.events import Dropped, Step
@@ -307,7 +307,9 @@ class AsyncTask(AsyncCall[T]):
     def _wake(self, ended: Operation[Any]) -> None:
         self._awaited = None
         tasks = self.tasks
-        if tasks.node is not None and not ended._is_turn:
+        if is_maintenance(self):
+            self.cause = VIA_TIMER
+        elif tasks.node is not None and not ended._is_turn:
             self.cause = tasks.node._cause_after_wait(self.cause)
         tasks.ready.append(self)
         if not (isinstance(ended, AsyncCall) or self.is_sequence):

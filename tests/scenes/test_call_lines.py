@@ -44,6 +44,18 @@ class Writer(Protocol):
         self.write()
         as_maintenance(self.ctx.after(1, self.renew))
 
+    def renew_in_background(self):
+        self.write()
+        as_maintenance(self.spawn(self._keep_renewing()))
+
+    async def _keep_renewing(self):
+        while True:
+            await self._pause_and_write()
+
+    async def _pause_and_write(self):
+        await self.sleep(1)
+        self.write()
+
     def once(self):
         self.ctx.after(0.5, self.write)
 
@@ -76,12 +88,41 @@ def test_a_timer_that_has_fired_before_the_end_is_named():
         assert "timer write (1 other message" in final_report(cluster).story.sentence
 
 
-def test_a_call_does_not_wait_for_the_maintenance_that_it_starts():
+@pytest.mark.parametrize("wait_s", [0, 5, 90])
+@pytest.mark.parametrize("method", ["renew", "renew_in_background"])
+def test_a_call_does_not_count_the_maintenance_that_it_starts(method, wait_s):
     with watched(Writer, 2) as cluster:
-        cluster[0].renew()
+        getattr(cluster[0], method)()
+        cluster.advance(wait_s)
         story = final_report(cluster).story
 
     assert (len(story.messages), story.notes) == (1, [])
+
+
+@pytest.mark.parametrize(
+    ("wait_s", "is_replaced", "reason"),
+    [
+        (10, False, "when the cluster closed"),
+        (90, False, "at the time limit"),
+        (10, True, "when the next call began"),
+    ],
+)
+def test_a_call_that_is_read_after_the_close_says_what_cut_it_short(
+    wait_s, is_replaced, reason
+):
+    class Endless(Writer):
+        def repeat(self):
+            self.write()
+            self.ctx.after(1, self.repeat)
+
+    with watched(Endless, 2) as cluster:
+        cluster[0].repeat()
+        follower = director(cluster).follower
+        cluster.advance(wait_s)
+        if is_replaced:
+            cluster[1].write()
+
+    assert f"Incomplete: it was still active {reason}." in follower.report().story.notes
 
 
 def test_maintenance_that_sends_the_same_class_leaves_a_count_complete():
