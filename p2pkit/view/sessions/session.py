@@ -10,6 +10,7 @@ and `pump` reads what it has missed from its cluster's backlog.
 
 import threading
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from math import inf
 from typing import Any, NamedTuple, Protocol
 from weakref import WeakSet
@@ -258,11 +259,15 @@ class Session:
             return
         feed = self._feed
         try:
-            self._store_frames(feed, feed.take(wait_s))
-            self.refresh()
+            frames = feed.take(wait_s)
         except ClusterError:
             if not self._has_new_feed(feed):
                 self.end()
+            return
+        self._store_frames(feed, frames)
+        # A cluster that is closing has yet to send its last frames and end the feed.
+        with suppress(ClusterError):
+            self.refresh()
 
     def attach(self, cluster: Any) -> None:
         """Show another cluster instead; a scene in virtual time starts running."""
@@ -343,11 +348,22 @@ class Session:
             self._draw_earlier()
         finally:
             self._feed.close()
+            self._store_last_moments()
             with self._lock:
                 if not self.has_ended:
                     self.has_ended = True
                     self.broadcast({"type": "ended", "text": ENDED_TEXT})
             self.on_end()
+
+    def _store_last_moments(self) -> None:
+        """Store the frames that the closed feed still holds, and the final time."""
+        if self.has_ended:
+            return
+        if not self.is_suspended:
+            with suppress(ClusterError):  # no frame is left
+                self._store_frames(self._feed, self._feed.take(0.0))
+        if self.controller.clock is not None:
+            self._tell({"now_s": self._now_s()})
 
     def catch_up(self, *, has_earlier_calls: bool = False) -> None:
         """Return when the cluster's state and its latest call have been stored.

@@ -284,3 +284,27 @@ def test_a_session_without_threads_ends_with_its_cluster(cluster):
     session.pump()
 
     assert session.has_ended
+
+
+@pytest.mark.parametrize("closed", ["cluster", "session"])
+def test_a_recording_has_what_happened_during_its_last_pump(cluster, closed):
+    session = Session(cluster, None, Settings())
+    ended_s = cluster.now() + 50
+
+    class Closing:
+        """Does what a cell may do while the view's thread sends a frame."""
+
+        def send(self, text):
+            session.unsubscribe(self)
+            cluster.advance(30)
+            cluster.kill(3)
+            cluster.advance(20)
+            {"cluster": cluster, "session": session}[closed].close()
+
+    cluster.kill(2)
+    session.subscribe(Closing())
+    while not session.has_ended:
+        session.pump()
+
+    assert session.frame_store.film.scene().nodes["n03"].state == "dead"
+    assert session.hello()["about"]["now_s"] == pytest.approx(ended_s)
