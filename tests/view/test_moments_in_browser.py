@@ -5,10 +5,11 @@ from contextlib import suppress
 import pytest
 
 from p2pkit import Cluster, watch
-from p2pkit.core import PeerUnreachable
+from p2pkit.core import MsgpackCodec, PeerUnreachable, Protocol
 from p2pkit.protocols import Kademlia
 from p2pkit.scenes.director import director
 from p2pkit.scenes.start import start_scene
+from tests.scenes.stories import Token
 from tests.support.browser import Visitor
 from tests.systems.page_user import SLIDE, using_page
 
@@ -61,13 +62,45 @@ def test_each_moment_of_a_recording_shows_its_own_call(where, visitor, tmp_path)
     assert "Since" not in put["headline"]
     assert waiting["headline"].startswith("n09's get is under way")
     assert not waiting["has_bar"]
-    assert returned["headline"].startswith("n09's get has failed")
+    assert "were lost (partition); it failed after" in returned["headline"]
     assert "were lost (partition)" in failed["headline"]
     assert (failed["is_green"], failed["has_bar"]) == (False, True)
     found = shown_at(visitor, 1e9)
     assert "returned “tea”" in found["headline"]
     assert found["is_green"]
     assert visitor.errors == []
+
+
+class Retrying(Protocol):
+    codec = MsgpackCodec(Token)
+
+    def push(self):
+        self._send()
+        self.ctx.after(5, self._send)
+        raise PeerUnreachable("no answer")
+
+    def _send(self):
+        self.ctx.send(self.contacts[0], Token("tea"))
+
+    def receive(self, sender, message):
+        pass
+
+
+@pytest.mark.parametrize("where", ["browser", "still"])
+def test_a_call_may_fail_before_its_last_message(where, visitor, tmp_path):
+    with Cluster(Retrying, 3, carrier="virtual", seed=7) as cluster:
+        view = watch(cluster.wait_ready(), where=where, show=False)
+        cluster.advance(1)
+        failed_s = cluster.now()
+        with pytest.raises(PeerUnreachable):
+            cluster[1].push()
+        cluster.advance(10)
+    with view:
+        visitor.open(view.save(tmp_path / "run.html").as_uri())
+
+    going_on, ended = (shown_at(visitor, failed_s + x)["headline"] for x in (2, 8))
+    assert going_on == "n01's push has failed (no answer). Its messages go on."
+    assert ended.startswith("n01's push reached 1 of 2 others")
 
 
 def test_a_recording_has_spaced_calls_and_those_that_sent_nothing(visitor, tmp_path):
@@ -101,7 +134,7 @@ def test_a_saved_picture_is_of_the_moment_shown(where):
             captions.append(repr(view.still()))
 
     assert [i for i, text in enumerate(captions) if "n03's put" in text] == [1]
-    assert [i for i, text in enumerate(captions) if "n09's get" in text] == [4]
+    assert [i for i, text in enumerate(captions) if "n09's get" in text] == [3, 4]
     assert not any("tea" in text for text in captions)
 
 
