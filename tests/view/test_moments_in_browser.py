@@ -62,6 +62,7 @@ def test_each_moment_of_a_recording_shows_its_own_call(where, visitor, tmp_path)
     assert "Since" not in put["headline"]
     assert waiting["headline"].startswith("n09's get is under way")
     assert not waiting["has_bar"]
+    assert returned["headline"].startswith("n09's get reached 0 of 11 others")
     assert "were lost (partition); it failed after" in returned["headline"]
     assert "were lost (partition)" in failed["headline"]
     assert (failed["is_green"], failed["has_bar"]) == (False, True)
