@@ -18,7 +18,7 @@ from types import FrameType, FunctionType, ModuleType
 from typing import Any, Protocol
 from weakref import WeakKeyDictionary, WeakSet
 
-from p2pkit.cluster.processes.modules import is_user_module
+from p2pkit.core._user_code import is_user_module
 from p2pkit.core.libraries import ipython_shell
 
 MAX_OBJECTS = 1_000_000

@@ -12,8 +12,8 @@ from types import CodeType, FunctionType, ModuleType
 from typing import Any
 
 from p2pkit.core import Reply
+from p2pkit.core._user_code import is_user_file
 from p2pkit.core.call_sites import start_of
-from p2pkit.core.error_reports import LIBRARY_DIRS
 from p2pkit.core.task_methods import nested_code, own_functions
 
 
@@ -53,7 +53,7 @@ def _sleeps_of(kind: type) -> list[tuple[FunctionType, int]]:
     return [
         (function, line)
         for function in own_functions(kind)
-        if not function.__code__.co_filename.startswith(LIBRARY_DIRS)
+        if is_user_file(function.__code__.co_filename)
         for code in nested_code(function.__code__)
         for line in _lines_with_sleep(code, function.__globals__)
     ]

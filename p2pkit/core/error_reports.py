@@ -3,7 +3,6 @@
 import linecache
 import os
 import re
-import sysconfig
 import traceback
 from collections.abc import Callable
 from functools import wraps
@@ -11,20 +10,16 @@ from types import FrameType
 from typing import Any, TypeVar, cast
 
 from p2pkit.core._notebook_errors import chain_entries, replace_traceback
+from p2pkit.core._user_code import PACKAGE_DIR, STDLIB_DIR, import_root, is_user_file
 from p2pkit.core.errors import P2PError
 
 F = TypeVar("F", bound=Callable[..., Any])
 
-_PACKAGE_DIR = os.path.dirname(os.path.dirname(__file__))
-_PYTHON_DIRS = [sysconfig.get_path(name) for name in ("stdlib", "purelib", "platlib")]
-LIBRARY_DIRS = tuple(os.path.join(str(x), "") for x in (_PACKAGE_DIR, *_PYTHON_DIRS))
-"""Folders without user code: p2pkit, the standard library and site-packages."""
-
 _DRIVER_PACKAGES = ("cluster", "core", "net", "scenes", "sim")
 _MACHINERY = (
-    *(os.path.join(_PACKAGE_DIR, package, "") for package in _DRIVER_PACKAGES),
-    os.path.join(_PYTHON_DIRS[0], "concurrent", ""),
-    os.path.join(_PYTHON_DIRS[0], "contextlib.py"),
+    *(os.path.join(PACKAGE_DIR, package, "") for package in _DRIVER_PACKAGES),
+    os.path.join(STDLIB_DIR, "concurrent", ""),
+    os.path.join(STDLIB_DIR, "contextlib.py"),
 )
 """Paths of the code that runs a protocol, whose frames a traceback leaves out."""
 
@@ -140,17 +135,16 @@ def folds_traceback(function: F) -> F:
 def user_line(error: BaseException) -> str:
     """Return the last line of user code in a traceback, and of a library it called."""
     frames = traceback.extract_tb(error.__traceback__)
-    own = [frame for frame in frames if not frame.filename.startswith(LIBRARY_DIRS)]
+    own = [frame for frame in frames if is_user_file(frame.filename)]
     lines = [
         _format_frame(frame, os.path.basename(frame.filename)) for frame in own[-1:]
     ]
     # An installed package may be the code under test.
     for frame in reversed(frames[frames.index(own[-1]) :] if own else frames):
-        folder = next(
-            (path for path in LIBRARY_DIRS[2:] if frame.filename.startswith(path)), ""
-        )
-        if folder and not frame.filename.startswith(LIBRARY_DIRS[0]):
-            lines.append(_format_frame(frame, frame.filename.removeprefix(folder)))
+        file = frame.filename
+        is_python = file.startswith((STDLIB_DIR, "<")) and "-packages" not in file
+        if not (is_python or file.startswith(PACKAGE_DIR) or is_user_file(file)):
+            lines.append(_format_frame(frame, file.removeprefix(import_root(file))))
             break
     return "; raised ".join(lines)
 
@@ -158,9 +152,8 @@ def user_line(error: BaseException) -> str:
 def running_line(innermost: FrameType) -> str:
     """Return a stack's last user line, or its last line if it has none."""
     frames = traceback.extract_stack(innermost)
-    not_own = (*LIBRARY_DIRS, "<frozen ")
     # The first frame is the script that started the process.
-    own = [frame for frame in frames[1:] if not frame.filename.startswith(not_own)]
+    own = [frame for frame in frames[1:] if is_user_file(frame.filename)]
     last = (own or frames)[-1]
     return _format_frame(last, os.path.basename(last.filename))
 

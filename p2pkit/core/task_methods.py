@@ -7,9 +7,9 @@ from functools import lru_cache, wraps
 from types import CodeType, FunctionType
 from typing import Any
 
+from p2pkit.core._user_code import PACKAGE_DIR
 from p2pkit.core.addresses import Id
 from p2pkit.core.call_sites import AWAITED, DISCARDED, INSPECTED, STORED, CallSite
-from p2pkit.core.error_reports import LIBRARY_DIRS
 
 _HAND_OVERS = frozenset({"create_task", "ensure_future", "run_coroutine_threadsafe"})
 """The functions with which a program gives a coroutine to asyncio."""
@@ -77,7 +77,7 @@ def _is_for_asyncio(protocol: object, site: CallSite) -> bool:
     """
     if site.use in (DISCARDED, INSPECTED, STORED):
         return False
-    if site.code.co_filename.startswith(LIBRARY_DIRS[0]):
+    if site.code.co_filename.startswith(PACKAGE_DIR):
         return False
     if site.use == AWAITED or {"asyncio", *_HAND_OVERS} & {*site.code.co_names}:
         return True
@@ -109,7 +109,7 @@ def own_functions(kind: type) -> Iterator[FunctionType]:
                 function = inspect.unwrap(member)
                 if not isinstance(function, FunctionType):
                     continue
-                if not function.__code__.co_filename.startswith(LIBRARY_DIRS[0]):
+                if not function.__code__.co_filename.startswith(PACKAGE_DIR):
                     yield function
 
 

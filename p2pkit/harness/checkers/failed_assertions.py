@@ -12,7 +12,7 @@ from types import FrameType, FunctionType
 from typing import Any, NamedTuple
 
 from p2pkit.core import Address, Record
-from p2pkit.core.error_reports import LIBRARY_DIRS
+from p2pkit.core._user_code import is_user_file
 from p2pkit.harness.support.node_state import stable_text, truncate
 
 MAX_VALUES = 12
@@ -38,11 +38,7 @@ class Failure(NamedTuple):
 def failure_of(error: BaseException, names: Mapping[Address, str]) -> Failure | None:
     """Describe the last statement of the user's own code in an error's traceback."""
     frames = walk_tb(error.__traceback__)
-    own = [
-        step
-        for step in frames
-        if not step[0].f_code.co_filename.startswith(LIBRARY_DIRS)
-    ]
+    own = [step for step in frames if is_user_file(step[0].f_code.co_filename)]
     if not own:
         return None
     frame, line = own[-1]

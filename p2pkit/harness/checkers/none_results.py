@@ -13,7 +13,7 @@ from itertools import pairwise, takewhile
 from types import CodeType
 from typing import Any, Literal, NamedTuple
 
-from p2pkit.core.error_reports import LIBRARY_DIRS
+from p2pkit.core._user_code import is_user_file
 
 Meaning = Literal["holds", "fails", "unclear"]
 
@@ -142,7 +142,7 @@ def _asserts(value: Any, seen: set[CodeType]) -> bool:
         members = [members]
     for function in filter(None, map(_function_of, members)):
         code = function.code
-        if code in seen or code.co_filename.startswith(LIBRARY_DIRS):
+        if code in seen or not is_user_file(code.co_filename):
             continue
         if any(_lines_that_assert(function, seen | {code})):
             return True

@@ -13,7 +13,6 @@ from collections.abc import Collection, Iterator, Mapping
 from contextlib import suppress
 from functools import lru_cache
 from itertools import count
-from pathlib import Path
 from types import FunctionType, ModuleType, SimpleNamespace
 from typing import Any, NamedTuple, NoReturn
 from weakref import WeakKeyDictionary
@@ -21,7 +20,7 @@ from weakref import WeakKeyDictionary
 from cloudpickle.cloudpickle import _extract_code_globals  # type: ignore[import-untyped]
 
 from p2pkit.core._attributes import dotted_attributes, form_of
-from p2pkit.core.error_reports import LIBRARY_DIRS
+from p2pkit.core._user_code import LIBRARY_DIRS, is_user_file, variables_of
 from p2pkit.core.task_methods import nested_code
 from p2pkit.observe.verdict import Verdict
 
@@ -172,31 +171,15 @@ def _nonlocals_of(function: FunctionType) -> dict[str, Any]:
 
 
 def _is_dependency(module: str, importer: str) -> bool:
-    """Return whether a module belongs to a library that another module uses."""
-    file = getattr(sys.modules.get(module), "__file__", None)
-    if module == importer or not file:
-        return False
-    if file.startswith(LIBRARY_DIRS):
-        return True
-    is_same_package = module.partition(".")[0] == importer.partition(".")[0]
-    return not is_same_package and _has_install_record(module, Path(file))
+    """Return whether a module belongs to a library that another module uses.
 
-
-@lru_cache(maxsize=256)
-def _has_install_record(module: str, file: Path) -> bool:
-    """Return whether an installer has put a module there, as ``pip --target`` does.
-
-    An editable install lists no modules, and may be the user's own project.
+    The protocol under test may be installed itself, alone or with its package.
     """
-    depth = module.count(".") + (file.stem == "__init__")
-    if depth >= len(file.parents):
+    file = variables_of(module).get("__file__")
+    if module == importer or not file or is_user_file(file):
         return False
-    root = file.parents[depth]
-    entry = f"\n{file.relative_to(root).as_posix()},".encode()
-    with suppress(OSError):  # an unreadable record proves nothing
-        records = root.glob("*.dist-info/RECORD")
-        return any(entry in b"\n" + record.read_bytes() for record in records)
-    return False
+    is_same_package = module.partition(".")[0] == importer.partition(".")[0]
+    return not is_same_package or file.startswith(LIBRARY_DIRS)
 
 
 def changes(

@@ -16,7 +16,7 @@ from types import FrameType
 from typing import Any
 
 from p2pkit.core import LabError, Node, Protocol
-from p2pkit.core.error_reports import LIBRARY_DIRS
+from p2pkit.core._user_code import is_user_file
 from p2pkit.sim import _interrupts
 
 TICK_S = 0.25
@@ -192,7 +192,7 @@ def _locate(stack: Iterable[tuple[FrameType, int]], cluster: Any) -> tuple[str, 
                     node = names[getattr(owner, "ctx", owner).me.address]
         if frame.f_code is not Watchdog.on_signal.__code__:
             frames.append((frame, line))
-    own = [x for x in frames if not x[0].f_code.co_filename.startswith(LIBRARY_DIRS)]
+    own = [x for x in frames if is_user_file(x[0].f_code.co_filename)]
     frame, line = (own or frames)[-1]
     file = frame.f_code.co_filename
     line = line or frame.f_code.co_firstlineno

@@ -22,7 +22,7 @@ import msgspec
 
 from p2pkit.core import Context, LocalProtocolError, Operation, P2PError, StreamContext
 from p2pkit.core._debuggers import undebugged_children
-from p2pkit.core.error_reports import LIBRARY_DIRS
+from p2pkit.core._user_code import is_user_module, variables_of
 from p2pkit.core.errors import close_on_error
 from p2pkit.systems.boinc.protocol import Boinc, BoincConfig, values
 from p2pkit.systems.boinc.protocol.database import Row, Unit
@@ -104,9 +104,7 @@ def _pickle_user_modules() -> Iterator[None]:
     before = cloudpickle.list_registry_pickle_by_value()
     with ExitStack() as undo:
         for name, module in list(sys.modules.items()):
-            file = getattr(module, "__dict__", {}).get("__file__") or ""
-            is_installed = file.startswith(LIBRARY_DIRS) or "-packages" in file
-            is_own = file.endswith(".py") and not is_installed
+            is_own = "__file__" in variables_of(name) and is_user_module(name)
             if is_own and name == module.__name__ and name not in before:
                 cloudpickle.register_pickle_by_value(module)
                 undo.callback(cloudpickle.unregister_pickle_by_value, module)
