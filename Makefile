@@ -153,7 +153,7 @@ thorough: test-newest nbgrader $(VENV)/.raft
 	$(PYTEST) -m "hypothesis and not thorough" --hypothesis-profile=many -n 2
 	$(PYTEST) -m "thorough and not (installs or site) and $(COMPUTING)" -n 2 --dist worksteal
 	$(PYTEST) -m "thorough and not (installs or site) and (sockets or browser or alone)"
-	$(PYTEST) -m "thorough and installs" tests/package/test_versions.py
+	$(PYTEST) -m "thorough and installs" tests/package/test_versions.py tests/cluster/test_autoreload.py
 	$(PYTEST) -m thorough -n 3 --dist worksteal $(LECTURE_TESTS)
 	$(PYTEST) $(NBVAL) -n 3 --dist loadfile $(SOLVED_LABS)
 	$(MAKE) --no-print-directory docs-build

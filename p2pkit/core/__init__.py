@@ -2,6 +2,7 @@
 
 from typing import TYPE_CHECKING
 
+from p2pkit.core import _sources
 from p2pkit.core.addresses import (
     Address,
     Contact,
@@ -153,6 +154,8 @@ __all__ = [
     "short",
     "working_for",
 ]  # fmt: skip
+
+_sources.start_recording()
 
 if not TYPE_CHECKING:  # or type checkers would accept any name
 

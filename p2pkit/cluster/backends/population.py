@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Any
 from p2pkit.cluster.backends.arguments import InvalidArgument, Mismatch
 from p2pkit.cluster.backends.carrier import HONEST_KIND, NodeCrashed, NodeKind
 from p2pkit.cluster.backends.converged_start import fill_tables
+from p2pkit.cluster.processes.modules import library_advice
 from p2pkit.cluster.telemetry.causes import SKIPPED, CauseLog, LogPart
 from p2pkit.cluster.telemetry.reporter import (
     HostUpdate,
@@ -694,7 +695,10 @@ def crash_error(name: str, event: Crashed, verb: str = "") -> ClusterError:
 
 def import_error(error: Exception) -> ClusterError:
     """Return the error for a class that this process cannot load."""
+    if isinstance(error, ClusterError):
+        return error
     return ClusterError(
         f"the host processes cannot load a class or function: {type(error).__name__}: "
         f"{error}. Define it in a cell, or in a module that they can import"
+        f"{library_advice()}"
     )

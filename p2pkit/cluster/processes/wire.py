@@ -15,7 +15,8 @@ from typing import Any, cast
 import msgspec
 from msgspec.structs import astuple
 
-from p2pkit.cluster.processes.pickling import Call, pack_for_parent, unpack
+from p2pkit.cluster.processes.pickling import pack_for_parent, unpack
+from p2pkit.cluster.processes.unpickling import Call
 from p2pkit.core import ClusterError, Event, Finished, Operation, Record, Step
 from p2pkit.core.driver import signal_name
 

@@ -14,8 +14,9 @@ from typing import Any, ParamSpec, TypeVar
 import cloudpickle  # type: ignore[import-untyped]  # ships no types
 import msgspec
 
-from p2pkit.cluster.processes import classes, modules, pickling, wrappers
+from p2pkit.cluster.processes import classes, generators, modules, variables, wrappers
 from p2pkit.core._inspect import get_annotations
+from p2pkit.core._user_code import is_library_module, is_user_module
 from p2pkit.observe._library_objects import is_global
 
 _CODE_FIELDS = (
@@ -23,7 +24,7 @@ _CODE_FIELDS = (
     "co_argcount", "co_posonlyargcount", "co_kwonlyargcount", "co_exceptiontable",
 )  # fmt: skip
 _IGNORED = (
-    *classes.GENERATED_ATTRIBUTES, *pickling.SKIPPED_GLOBALS, "__firstlineno__",
+    *classes.GENERATED_ATTRIBUTES, *variables.SKIPPED_GLOBALS, "__firstlineno__",
     "__slotnames__", "__warningregistry__", "__cached__", "__annotate_func__",
     "__annotations_cache__",
 )  # fmt: skip
@@ -57,7 +58,7 @@ class _Describer(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
             return [value.func]
         kinds = (type, FunctionType, ModuleType, wrappers.LRU_CACHE_TYPE)
         if not isinstance(value, kinds):
-            return pickling.global_generator(value).encode() or None  # not its state
+            return generators.global_name(value).encode() or None  # not its state
         if id(value) in self._seen:
             return [self._seen[id(value)][0]]
         self._seen[id(value)] = len(self._seen), value
@@ -66,12 +67,12 @@ class _Describer(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
     def _describe(self, value: Any) -> list[Any]:
         if isinstance(value, ModuleType):
             name = value.__name__
-            if _is_library(name):
+            if is_library_module(name):
                 return [name]
             return [name, _attributes(value)]
         home = value.__module__ or "__main__"
         name = getattr(value, "__qualname__", "")
-        if _is_library(home) and (home == "builtins" or is_global(value)):
+        if is_library_module(home) and (home == "builtins" or is_global(value)):
             return [home, name]
         if isinstance(value, type):
             # First, since reading the annotations creates that attribute.
@@ -95,7 +96,7 @@ class _Describer(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
             [
                 sys.modules[module]
                 for module in modules.imported_by(value)
-                if modules.is_user_module(module)
+                if is_user_module(module)
             ],
         ]
 
@@ -104,20 +105,15 @@ def _globals_of(function: FunctionType) -> list[tuple[str, Any]]:
     """Return the user's variables that a worker's copy of a function can read."""
     scope = function.__globals__
     home = str(scope.get("__name__"))
-    if _is_library(home):
+    if is_library_module(home):
         return []
-    names = pickling.names_in(function)
-    if modules.is_user_module(home):
+    names = variables.names_in(function)
+    if is_user_module(home):
         if names & {"globals", "eval", "exec"}:
             names.update(name for name in scope if not name.startswith(_IGNORED))
-        if names & pickling.CLASS_LOOKUPS:
+        if names & variables.CLASS_LOOKUPS:
             names.update(modules.classes_of(home))
     return [(name, scope[name]) for name in sorted(names & scope.keys())]
-
-
-def _is_library(name: Any) -> bool:
-    is_loaded = name != "__main__" and name in sys.modules
-    return is_loaded and not modules.is_user_module(name)
 
 
 def _attributes(owner: Any) -> list[tuple[str, Any]]:

@@ -19,13 +19,14 @@ from multiprocessing.connection import Connection
 from threading import Thread
 from typing import Any
 
+from p2pkit.cluster.processes import generators
 from p2pkit.cluster.processes.descriptors import detach_stdin
+from p2pkit.cluster.processes.modules import library_advice
 from p2pkit.cluster.processes.pickling import (
     Packer,
     pack_for_parent,
     unpack,
 )
-from p2pkit.cluster.processes.unpickling import copied_generators
 from p2pkit.core import ClusterError
 from p2pkit.core.libraries import load
 from p2pkit.harness.support.worker_processes import map_parallel
@@ -66,7 +67,7 @@ def run_cells(
         packed = [packer.pack(cell, first=True) for cell in cells.values()]
     except Exception as error:  # pickling may raise anything
         reason = f"the sweep cannot be sent to its worker processes: {error}"
-        raise ClusterError(reason) from error
+        raise ClusterError(reason + library_advice()) from error
     if client is None:
         run = partial(_run_forked, work)
         results = map_parallel(run, packed, workers, hash_seed=0, packer=packer)
@@ -92,11 +93,17 @@ def _run(work: bytes, packed: bytes) -> bytes:
     warned = WarningLog().texts
     try:
         log = InputLog()
-        function, sys.argv[:], has_many_seeds = unpack(work)
+        try:
+            function, sys.argv[:], has_many_seeds = unpack(work)
+        except Exception as error:  # loading may raise anything
+            if advice := library_advice():
+                reason = f"cannot load the function: {type(error).__name__}: {error}"
+                raise ClusterError(reason + advice) from error
+            raise
         cell = unpack(packed)
         random.seed(cell["seed"])
         numpy.random.seed(cell["seed"] % 2**32)
-        checks = list(map(_watch_generator, copied_generators))
+        checks = list(map(_watch_generator, generators.received))
         rows = as_rows(function(**cell), cell)
         if has_many_seeds and any(has_drawn() for has_drawn in checks):
             return _failure(SHARED_GENERATOR, *warned)

@@ -1,0 +1,181 @@
+"""Values and classes that cannot be pickled, which another process makes again.
+
+It runs the top-level statements that made the value in the user's module. The result
+must have the outline of the sender's value, which the user may have changed since.
+"""
+
+import ast
+import pickle
+import re
+import sys
+from collections.abc import Callable, Iterator
+from types import CodeType, FunctionType, ModuleType
+from typing import Any, NamedTuple
+
+from p2pkit.cluster.processes import statements
+from p2pkit.cluster.processes.outlines import outline
+from p2pkit.cluster.processes.statements import Statements
+from p2pkit.core import ClusterError
+from p2pkit.core._user_code import is_user_module, variables_of
+
+_WRITING_MODE = re.compile(r"[wax][bt+]*")
+
+
+class Recipe(NamedTuple):
+    """How to make a module's variable again."""
+
+    value: Any
+    name: str
+    statements: Statements
+    outline: list[Any] | None  # None if the sender has compared the result itself
+    copied: dict[str, Any]  # the attributes of a class that can be pickled
+
+
+def find(value: Any, can_copy: Callable[[Any], bool]) -> Recipe | None:
+    """Return the recipe of a value, if a module's top level has made it.
+
+    Raises `pickle.PicklingError` if the statements now make something else.
+    """
+    copied = {}
+    if isinstance(value, type):
+        copied = {k: v for k, v in own_attributes(value).items() if can_copy(v)}
+        copied.pop("_fields_", None)  # ctypes takes them only once
+    try:
+        expected = _outline_without(value, copied)
+    except pickle.PicklingError:
+        return None
+    for module, name in _variables_holding(value):
+        top = statements.top_level(module)
+        binding = [x for x in top if name in statements.bound_by(x)]
+        whole = Statements(
+            module, [x for x in top if x in binding or _changes(x, name)]
+        )
+        if not binding or any(map(_writes_file, whole.body)):
+            continue
+        if isinstance(value, type) or _runs_user_code(whole):
+            return Recipe(value, name, whole, expected, copied)
+        # A library's object may depend on its process, as on whether it has a terminal.
+        for attempt in Statements(module, binding), whole:
+            if _outline_here(attempt, name) == expected:
+                return Recipe(value, name, attempt, None, copied)
+        raise pickle.PicklingError(_differs(module, name))
+    return None
+
+
+def own_attributes(kind: type) -> dict[str, Any]:
+    """Return the attributes of a class, other than those that Python maintains."""
+    fields = getattr(kind, "__struct_fields__", ())
+    return {
+        name: value
+        for name, value in vars(kind).items()
+        if isinstance(value, FunctionType) or not name.startswith(("__", "_abc_"))
+        if name not in fields
+    }
+
+
+def _outline_without(value: Any, copied: dict[str, Any]) -> list[Any]:
+    if not isinstance(value, type):
+        return outline(value)
+    attributes = own_attributes(value)
+    return outline([attributes[name] for name in sorted(attributes.keys() - copied)])
+
+
+def _variables_holding(value: Any) -> Iterator[tuple[str, str]]:
+    for module in filter(is_user_module, list(sys.modules)):
+        for name, held in list(variables_of(module).items()):
+            if held is value:
+                yield module, name
+
+
+def _changes(statement: ast.stmt, name: str) -> bool:
+    """Return whether a statement sets a part of a variable, or calls a method of it."""
+    if name not in statements.read_by(statement):
+        return False
+    aliases = {name}
+    if isinstance(statement, ast.For):
+        aliases |= statements.bound_by(statement.target)
+    for node in statements.walk(statement):
+        match node:
+            case ast.Expr(ast.Call(part)) | ast.Assign([part, *_]):
+                is_part = isinstance(part, ast.Attribute | ast.Subscript)
+                if is_part and statements.root_of(part) in aliases:
+                    return True
+    return False
+
+
+def _writes_file(statement: ast.stmt) -> bool:
+    """Return whether a statement opens something with a mode such as ``"w"``."""
+    for node in statements.walk(statement):
+        if isinstance(node, ast.Call) and "open" in ast.unparse(node.func):
+            arguments = [*node.args, *(keyword.value for keyword in node.keywords)]
+            texts = [str(x.value) for x in arguments if isinstance(x, ast.Constant)]
+            if any(map(_WRITING_MODE.fullmatch, texts)):
+                return True
+    return False
+
+
+def _runs_user_code(chosen: Statements) -> bool:
+    """Return whether statements may change the user's data, so must not run here."""
+    homes = (
+        value.__name__ if isinstance(value, ModuleType) else _module_of(value)
+        for value in chosen.inputs().values()
+    )
+    return any(home == "__main__" or is_user_module(home) for home in homes)
+
+
+def _module_of(value: Any) -> str:
+    return str(getattr(value, "__module__", ""))
+
+
+def _outline_here(chosen: Statements, name: str) -> list[Any] | None:
+    """Run statements beside their module; return the outline of what they make."""
+    scope = dict(variables_of(chosen.module))
+    try:
+        exec(chosen.compile(), scope)
+        return outline(scope[name])
+    except Exception:  # noqa: BLE001  # as if a data file is gone; the caller refuses
+        return None
+
+
+def _differs(module: str, name: str) -> str:
+    return (
+        f"{module}.{name} cannot be pickled, and the statements that define it in "
+        f"{module} now make another value. If you have changed it, make that change in "
+        "the file, and reload the module. Otherwise create it in the function that "
+        "uses it, or in __init__"
+    )
+
+
+# The receiving side.
+
+_made: dict[tuple[ModuleType, str], Any] = {}
+
+
+def remake(
+    name: str,
+    expected: list[Any] | None,
+    copied: list[str],
+    module: ModuleType,
+    source: bytes,
+    code: CodeType,
+    inputs: dict[str, Any],
+) -> Any:
+    """Return the value that statements make; raise `ClusterError` if it is another."""
+    if (module, name) not in _made:
+        reason = _differs(module.__name__, name)
+        try:
+            value = statements.run(module, source, code, inputs)[name]
+            made = expected and _outline_without(value, dict.fromkeys(copied))
+        except Exception as error:  # the user's statements may raise anything
+            reason = f"{reason} ({type(error).__name__}: {error})"
+            raise ClusterError(reason) from error
+        if made != expected:
+            raise ClusterError(reason)
+        _made[module, name] = value
+    return _made[module, name]
+
+
+def set_attributes(kind: type, attributes: dict[str, Any]) -> None:
+    """Give a class that was made again the sender's methods and constants."""
+    for name, value in attributes.items():
+        setattr(kind, name, value)
