@@ -1,7 +1,7 @@
 """After pickling has failed: which value is the cause, and what can be done."""
 
 import inspect
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from contextlib import suppress
 from types import FunctionType
 from typing import Any
@@ -9,7 +9,13 @@ from typing import Any
 import msgspec
 
 from p2pkit.cluster.processes import recipes
-from p2pkit.cluster.processes.pickler import REMEDY, Pickler, describe, problem
+from p2pkit.cluster.processes.pickler import (
+    REMEDY,
+    Pickler,
+    describe,
+    loading_problem,
+    problem,
+)
 from p2pkit.cluster.processes.variables import names_in
 from p2pkit.core._sources import source_of
 from p2pkit.core._user_code import variables_of
@@ -34,7 +40,7 @@ def find_recipes(
     return found
 
 
-def explain(pickler: Pickler, packed: Any, remade: dict[int, recipes.Recipe]) -> str:
+def explain(pickler: Pickler, packed: Any, remade: Collection[int]) -> str:
     """Name the variable that has stopped a pickler, with a remedy; "" if none has."""
     for name, value in _suspects(pickler, packed):
         is_replaced = id(value) in pickler.left_out or id(value) in remade
@@ -42,6 +48,15 @@ def explain(pickler: Pickler, packed: Any, remade: dict[int, recipes.Recipe]) ->
             return f"{describe(name, value, cause)}. {_remedy(pickler, value)}"
     if patched := ", ".join(sorted({module for module, *_ in pickler.patches})):
         return f"a patch of {patched} cannot be pickled. Apply it in your function"
+    return ""
+
+
+def explain_loading(pickler: Pickler, packed: Any, remade: Collection[int]) -> str:
+    """Name a variable whose pickle cannot be loaded, with a remedy; "" if none is."""
+    for name, value in _suspects(pickler, packed):
+        is_replaced = id(value) in pickler.left_out or id(value) in remade
+        if not is_replaced and (cause := loading_problem(value)):
+            return f"{describe(name, value, cause)}. {REMEDY}"
     return ""
 
 

@@ -156,13 +156,14 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
         constants = self._dump_patches() if is_first else b""
         self.is_optional = True
         self._dump_pending()
-        self.is_optional = False
         if is_first or (self.classes and not self._is_reply):
             self._dump_registrations()
         if is_first:
             self.dump(functools.partial(interpreter.adopt, interpreter.current()))
         if self._is_setup and self._generators:
-            self.dump(functools.partial(generators.receive, list(self._generators)))
+            copied = list(self._generators)
+            unseeded = generators.without_seed(copied, self.uses.copies)
+            self.dump(functools.partial(generators.receive, copied, unseeded))
         if self.uses.names & IMPORTS and not self._is_reply:
             loaded = filter(is_user_module, list(sys.modules))
             self.dump(functools.partial(modules.refuse_files, list(loaded)))
@@ -210,7 +211,9 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
         for registration in registrations.find_all():
             if registration.is_needed(self.classes, packages):
                 args = self._arguments_of_run(registration.to_run())
-                step = functools.partial(registrations.repeat, *args)
+                step = functools.partial(
+                    registrations.repeat, registration.classes, *args
+                )
                 self._dump_with_variables(step)
 
     # The variables of the user's modules.
@@ -490,8 +493,27 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
 class _DataPickler(Pickler):
     """Pickles a value without the user's code that it refers to."""
 
-    def persistent_id(self, value: Any) -> str | None:
-        return "code" if isinstance(value, _CODE_TYPES) else None
+    @functools.cached_property
+    def code(self) -> list[Any]:
+        """The classes, functions and modules that were left out."""
+        return []
+
+    def persistent_id(self, value: Any) -> int | None:
+        if not isinstance(value, _CODE_TYPES):
+            return None
+        self.code.append(value)
+        return len(self.code) - 1
+
+
+class _DataUnpickler(pickle.Unpickler):
+    """Loads what a `_DataPickler` of this process has written."""
+
+    def __init__(self, pickler: _DataPickler) -> None:
+        super().__init__(io.BytesIO(pickler._file.getvalue()))
+        self._code = pickler.code
+
+    def persistent_load(self, index: int) -> Any:
+        return self._code[index]
 
 
 def problem(value: Any, *, with_code: bool = False) -> str:
@@ -501,6 +523,19 @@ def problem(value: Any, *, with_code: bool = False) -> str:
         pickler(Receivers(), is_setup=True).dump(value)
     except Exception as error:  # noqa: BLE001  # pickling may raise anything
         return str(error) or type(error).__name__
+    return ""
+
+
+def loading_problem(value: Any) -> str:
+    """Say why the pickle of a value cannot be loaded; "" if it can, or has none."""
+    if problem(value):
+        return ""
+    pickler = _DataPickler(Receivers(), is_setup=True)
+    try:
+        pickler.dump(value)
+        _DataUnpickler(pickler).load()
+    except Exception as error:  # noqa: BLE001  # loading may raise anything
+        return f"{type(error).__name__}: {error}"
     return ""
 
 

@@ -55,10 +55,7 @@ def find(value: Any, can_copy: Callable[[Any], bool]) -> Recipe | None:
         if isinstance(value, type) or _runs_user_code(whole):
             return Recipe(value, name, whole, expected, copied)
         # A library's object may depend on its process, as on whether it has a terminal.
-        for attempt in Statements(module, binding), whole:
-            if _outline_here(attempt, name) == expected:
-                return Recipe(value, name, attempt, None, copied)
-        raise pickle.PicklingError(_differs(module, name))
+        return Recipe(value, name, _rehearsed(whole, binding, name, expected), None, {})
     return None
 
 
@@ -127,14 +124,29 @@ def _module_of(value: Any) -> str:
     return str(getattr(value, "__module__", ""))
 
 
-def _outline_here(chosen: Statements, name: str) -> list[Any] | None:
-    """Run statements beside their module; return the outline of what they make."""
-    scope = dict(variables_of(chosen.module))
-    try:
-        exec(chosen.compile(), scope)
-        return outline(scope[name])
-    except Exception:  # noqa: BLE001  # as if a data file is gone; the caller refuses
-        return None
+def _rehearsed(
+    whole: Statements, binding: list[ast.stmt], name: str, expected: list[Any]
+) -> Statements:
+    """Run statements beside their module; return the fewest that give the outline."""
+    reason = _differs(whole.module, name)
+    for chosen in Statements(whole.module, binding), whole:
+        scope = dict(variables_of(chosen.module))
+        try:
+            exec(chosen.compile(), scope)
+            if outline(scope[name]) == expected:
+                return chosen
+        except Exception as error:  # the user's statements may raise anything
+            reason = _fails(whole.module, name, error)
+            raise pickle.PicklingError(reason) from error
+    raise pickle.PicklingError(reason)
+
+
+def _fails(module: str, name: str, error: Exception) -> str:
+    return (
+        f"{module}.{name} cannot be pickled, and the statements that define it in "
+        f"{module} now raise {type(error).__name__}: {error}. Make them work in any "
+        "process, as with an absolute path, and reload the module"
+    )
 
 
 def _differs(module: str, name: str) -> str:
@@ -162,15 +174,13 @@ def remake(
 ) -> Any:
     """Return the value that statements make; raise `ClusterError` if it is another."""
     if (module, name) not in _made:
-        reason = _differs(module.__name__, name)
         try:
             value = statements.run(module, source, code, inputs)[name]
             made = expected and _outline_without(value, dict.fromkeys(copied))
         except Exception as error:  # the user's statements may raise anything
-            reason = f"{reason} ({type(error).__name__}: {error})"
-            raise ClusterError(reason) from error
+            raise ClusterError(_fails(module.__name__, name, error)) from error
         if made != expected:
-            raise ClusterError(reason)
+            raise ClusterError(_differs(module.__name__, name))
         _made[module, name] = value
     return _made[module, name]
 

@@ -1,4 +1,4 @@
-"""Top-level calls that make a class of the user's known to a library.
+"""Top-level calls that make a class or function of the user's known to a library.
 
 Examples are ``bind_layers(UDP, Probe)`` and ``Sequence.register(Log)``. Their effect is
 inside the library, which is not copied, so another process repeats them.
@@ -10,7 +10,7 @@ import sys
 from collections.abc import Collection, Iterator
 from contextlib import suppress
 from pathlib import Path
-from types import CodeType, ModuleType
+from types import CodeType, FunctionType, ModuleType
 from typing import Any, NamedTuple
 
 from p2pkit.cluster.processes import statements
@@ -20,10 +20,10 @@ from p2pkit.core._user_code import is_user_module, variables_of
 
 
 class Registration(NamedTuple):
-    """One such call."""
+    """One such call, or a loop of them."""
 
     module: str
-    statement: ast.stmt
+    body: list[ast.stmt]  # it is the last; the others compute its arguments
     library: str  # the package that is called
     classes: list[type]  # the user's, among the arguments
 
@@ -37,12 +37,12 @@ class Registration(NamedTuple):
         """Return the call; raises `pickle.PicklingError` if another may have run."""
         if source_of(self.module) is None:
             reason = (
-                f"{ast.unparse(self.statement)} must run there too, but the file of "
+                f"{ast.unparse(self.body[-1])} must run there too, but the file of "
                 f"{self.module} has changed since it was imported. Call "
                 f"importlib.reload({self.module}), or restart the kernel"
             )
             raise pickle.PicklingError(reason)
-        return Statements(self.module, [self.statement])
+        return Statements(self.module, self.body)
 
 
 def find_all() -> Iterator[Registration]:
@@ -57,14 +57,61 @@ def _find(module: str) -> Iterator[Registration]:
     if source_of(module) is None:  # then the present file shows what to refuse
         with suppress(OSError):
             body = statements.parse(Path(scope["__file__"]).read_bytes())
-    for statement in body:
-        match statement:
-            case ast.Expr(ast.Call(function, arguments)):
-                values = (_value_of(argument, scope) for argument in arguments)
-                classes = list(filter(_is_user_class, values))
-                library = _library_of(statements.root_of(function), body)
-                if classes and library:
-                    yield Registration(module, statement, library, classes)
+    for index, statement in enumerate(body):
+        calls = _calls_in(statement)
+        values = [_value_of(x, scope) for call in calls for x in call.args]
+        classes = [x for x in values if _is_users(x, type)]
+        if not (
+            classes
+            or any(_is_users(x, FunctionType) for x in values)
+            or _has_lambda(calls)
+        ):
+            continue
+        libraries = [_library_of(statements.root_of(x.func), body) for x in calls]
+        if all(libraries):
+            chosen = [*_computing(statement, body[:index]), statement]
+            yield Registration(module, chosen, libraries[0], classes)
+
+
+def _calls_in(statement: ast.stmt) -> list[ast.Call]:
+    """Return the calls of a statement that is only a call, or a loop of calls."""
+    match statement:
+        case ast.Expr(ast.Call() as call):
+            return [call]
+        case ast.For(body=body, orelse=[]):
+            parts = list(map(_calls_in, body))
+            return [call for part in parts for call in part] if all(parts) else []
+    return []
+
+
+def _has_lambda(calls: list[ast.Call]) -> bool:
+    return any(isinstance(x, ast.Lambda) for call in calls for x in call.args)
+
+
+def _computing(statement: ast.stmt, earlier: list[ast.stmt]) -> list[ast.stmt]:
+    """Return the assignments of a statement's constants, which may have changed since.
+
+    A variable that a call has computed is sent with its present value instead.
+    """
+    names = statements.read_by(statement)
+    chosen = []
+    for other in reversed(earlier):
+        if bound := names & statements.bound_by(other):
+            is_assignment = isinstance(
+                other, ast.Assign | ast.AnnAssign | ast.AugAssign
+            )
+            has_call = any(isinstance(node, ast.Call) for node in ast.walk(other))
+            if is_assignment and not has_call:
+                chosen.append(other)
+                names |= statements.read_by(other)
+            if other not in chosen or not _reads_itself(other):
+                names -= bound
+    return chosen[::-1]
+
+
+def _reads_itself(assignment: ast.stmt) -> bool:
+    names = statements.read_by(assignment) & statements.bound_by(assignment)
+    return bool(names) or isinstance(assignment, ast.AugAssign)
 
 
 def _value_of(expression: ast.expr, scope: dict[str, Any]) -> Any:
@@ -79,8 +126,8 @@ def _value_of(expression: ast.expr, scope: dict[str, Any]) -> Any:
     return None
 
 
-def _is_user_class(value: Any) -> bool:
-    return issubclass(type(value), type) and is_user_module(value.__module__)
+def _is_users(value: Any, kind: type) -> bool:
+    return issubclass(type(value), kind) and is_user_module(value.__module__)
 
 
 def _library_of(name: str, body: list[ast.stmt]) -> str:
@@ -106,9 +153,22 @@ _done: set[tuple[ModuleType, CodeType]] = set()
 
 
 def repeat(
-    module: ModuleType, source: bytes, code: CodeType, inputs: dict[str, Any]
+    classes: list[type],
+    module: ModuleType,
+    source: bytes,
+    code: CodeType,
+    inputs: dict[str, Any],
 ) -> None:
-    """Run a registration, unless this process has done so."""
-    if (module, code) not in _done:
-        _done.add((module, code))
-        statements.run(module, source, code, inputs)
+    """Run a registration, unless this process has done so.
+
+    The copies of `classes` already have what it stores in them, and any later change.
+    """
+    if (module, code) in _done:
+        return
+    _done.add((module, code))
+    copied = {kind: dict(vars(kind)) for kind in classes}
+    statements.run(module, source, code, inputs)
+    for kind, attributes in copied.items():
+        for name, value in attributes.items():
+            if vars(kind).get(name) is not value:
+                setattr(kind, name, value)

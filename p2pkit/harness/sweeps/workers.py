@@ -42,6 +42,8 @@ from p2pkit.harness.sweeps.warning_log import WarningLog
 PRELOADED = ("p2pkit", "numpy", "pandas", "scipy", "networkx")
 """Packages that a worker imports once a cell has, which saves the next ones time."""
 
+NOT_LOADED = "cannot load the function"
+
 SHARED_GENERATOR = (
     "the function draws from a random generator that was made outside it, so all seeds "
     "would get the same numbers: make it inside, as random.Random(seed)"
@@ -77,7 +79,14 @@ def run_cells(
         with closing(results):
             for index, data in results:
                 left.remove(keys[index])
-                yield keys[index], unpack(data)
+                outcome = unpack(data)
+                is_loaded = NOT_LOADED not in outcome.error
+                if not is_loaded and (cause := packer.explain_loading(function)):
+                    reason = (
+                        f"the sweep cannot be sent to its worker processes: {cause}"
+                    )
+                    raise ClusterError(reason)
+                yield keys[index], outcome
     except BrokenProcessPool:
         lost = Outcome([], "not finished, because a worker process was killed")
         yield from ((key, lost) for key in left)
@@ -96,10 +105,8 @@ def _run(work: bytes, packed: bytes) -> bytes:
         try:
             function, sys.argv[:], has_many_seeds = unpack(work)
         except Exception as error:  # loading may raise anything
-            if advice := library_advice():
-                reason = f"cannot load the function: {type(error).__name__}: {error}"
-                raise ClusterError(reason + advice) from error
-            raise
+            reason = f"{NOT_LOADED}: {type(error).__name__}: {error}"
+            raise ClusterError(reason + library_advice()) from error
         cell = unpack(packed)
         random.seed(cell["seed"])
         numpy.random.seed(cell["seed"] % 2**32)

@@ -258,25 +258,118 @@ def test_an_edited_protobuf_module_is_refused(load):
         answer_of(mine)
 
 
-def test_each_start_of_each_host_draws_its_own_repeatable_numbers(load):
+DRAWS = """
+import random, numpy
+
+class Schedule:
+    def __init__(self, *seed):
+        self.rng = {nested}
+
+RNG, SCHEDULE = random.Random({seed}), Schedule(5)
+NUMPY = numpy.random.default_rng({seed})
+FIXED = random.Random(3)
+
+def answer():
+    return RNG.random(), NUMPY.random(), SCHEDULE.rng.random(), FIXED.random()
+"""
+
+
+@pytest.mark.parametrize(
+    ("seed", "nested", "distinct"),
+    [("", "random.Random()", [3, 3, 3, 1]), ("1", "random.Random(seed[0])", [1] * 4)],
+    ids=["unseeded", "seeded"],
+)
+def test_only_a_seed_makes_hosts_draw_the_same_numbers(load, seed, nested, distinct):
+    mine = load(DRAWS.format(seed=seed, nested=nested))
+
+    with Cluster(mine.Peer, 2, processes=2) as cluster:
+        drawn = [node.answer() for node in cluster]
+        cluster.kill(0)
+        cluster.restart(0)
+        drawn.append(cluster[0].answer())
+
+    assert [len(set(column)) for column in zip(*drawn, strict=True)] == distinct
+    assert drawn[0][3] == random.Random(3).random()
+
+
+LAYERS = """
+from scapy.fields import ByteField
+from scapy.layers.inet import UDP
+from scapy.packet import Packet, bind_layers, split_layers
+
+class Head(Packet):
+    fields_desc = [ByteField("kind", 0)]
+
+class Ping(Packet):
+    fields_desc = [ByteField("ttl", 5)]
+
+class Pong(Ping):
+    pass
+
+kind = 1
+bind_layers(Head, Ping, kind=kind)
+kind += 1
+bind_layers(Head, Pong, kind=kind)
+del kind
+FIRST = 4998
+for port in (FIRST, FIRST + 1):
+    bind_layers(UDP, Head, dport=port)
+
+def answer():
+    sent = [bytes(Head() / Ping()), bytes(Head() / Pong())]
+    ports = [bytes(UDP(sport=9, dport=x, chksum=0) / sent[0]) for x in (4998, 4999, 1)]
+    return sent, [Head in UDP(data) for data in ports]
+"""
+
+
+def test_bindings_have_the_values_that_they_ran_with_and_later_changes(load):
+    mine = load(LAYERS)
+    mine.FIRST = 1
+    mine.bind_layers(mine.Head, mine.Pong, kind=9)
+    try:
+        assert answer_of(mine) == ([b"\1\5", b"\x09\5"], [True, True, False])
+    finally:
+        for port in 4998, 4999:
+            mine.split_layers(mine.UDP, mine.Head, dport=port)
+
+
+def test_a_registration_of_other_code_refuses_nothing(load):
+    report = (
+        "import yaml\nROWS = (n for n in [1])\nclass Loader(yaml.SafeLoader): pass\n"
+        "def rows(loader, node): return list(ROWS)\n"
+        "yaml.add_constructor('!rows', rows, Loader)"
+    )
+    source = "import tools, yaml\ndef answer(): return yaml.safe_load('1')"
+
+    assert answer_of(load(source, {"tools.py": report})) == 1
+
+
+def test_a_mapped_array_keeps_its_data_when_its_file_is_replaced(load, tmp_path):
+    import numpy as np
+
+    path = tmp_path / "delays.npy"
+    np.save(path, [1, 2])
     mine = load(
-        "import random, numpy\nRNG = random.Random(1)\n"
-        "NUMPY = numpy.random.default_rng(1)\n"
-        "def answer(): return RNG.random(), NUMPY.random()"
+        f"import numpy as np\nDELAYS = np.load({str(path)!r}, mmap_mode='r')\n"
+        "def answer(): return int(DELAYS[1]), DELAYS.filename is not None"
+    )
+    assert answer_of(mine) == (2, True)
+    if sys.platform != "win32":  # which cannot replace a mapped file
+        path.unlink()
+        np.save(path, [1, 3])
+        assert answer_of(mine) == (2, False)
+
+
+def test_a_value_whose_pickle_does_not_load_is_named(load):
+    mine = load(
+        "import jinja2\nPAGE = jinja2.Environment().from_string('{{ n }}')\n"
+        "def answer(seed=0): return len(PAGE.render(n=1))"
     )
 
-    def draws():
-        with Cluster(mine.Peer, 2, processes=2) as cluster:
-            drawn = [node.answer() for node in cluster]
-            cluster.kill(0)
-            cluster.restart(0)
-            return [*drawn, cluster[0].answer()]
-
-    first = draws()
-
-    assert first == draws()
-    assert first[0][0] == random.Random(1).random()
-    assert [len(set(column)) for column in zip(*first, strict=True)] == [3, 3]
+    with pytest.raises(ClusterError, match=r"'PAGE' .* in the function that uses it"):
+        answer_of(mine)
+    with pytest.raises(ClusterError, match=r"'PAGE' .* in the function that uses it"):
+        sweep(mine.answer, {}, 1)
 
 
 def test_hosts_and_cached_sweeps_follow_the_precision_of_decimal(load, tmp_path):
