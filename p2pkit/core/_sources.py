@@ -4,6 +4,7 @@ Other processes repeat a few top-level statements of a module. They must be thos
 ran here, even if the user has edited or deleted the file since.
 """
 
+import os
 import sys
 from collections.abc import Sequence
 from contextlib import suppress
@@ -24,10 +25,11 @@ class _Recorder:
         self, name: str, path: Sequence[str] | None, target: ModuleType | None = None
     ) -> None:
         """Record the source, unless this is only a search for a loaded module."""
-        is_search = name in sys.modules and target is None
-        if is_search or (path and not any(is_user_file(f"{x}/.py") for x in path)):
+        if name in sys.modules and target is None:
             return
         with suppress(KeyError, OSError):  # the import itself reports what is wrong
+            if path and not any(is_user_file(os.path.join(x, "")) for x in path):
+                return
             spec = PathFinder.find_spec(name, path)
             if spec and spec.origin and _is_source(spec.origin):
                 remember(name, spec.origin, Path(spec.origin).read_bytes())

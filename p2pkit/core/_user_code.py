@@ -117,7 +117,11 @@ def import_root(file: str) -> str:
 
 
 def _search_path() -> list[str]:
-    return [os.path.join(os.path.abspath(str(entry)), "") for entry in sys.path]
+    folders = []
+    for entry in sys.path:
+        with suppress(OSError):  # a relative one, and the working directory is gone
+            folders.append(os.path.join(os.path.abspath(str(entry)), ""))
+    return folders
 
 
 def _is_recorded(file: str) -> bool:

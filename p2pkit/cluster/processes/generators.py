@@ -9,7 +9,7 @@ import ast
 import linecache
 import random
 import sys
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterator
 from typing import Any
 
 from p2pkit.cluster.processes import statements
@@ -17,9 +17,11 @@ from p2pkit.core._user_code import variables_of
 
 _GLOBAL_GENERATORS = {"random": "_inst", "numpy.random.mtrand": "_rand"}
 _GENERATOR_TYPES = {"random": "Random", "numpy.random": "BitGenerator"}
-_SEEDING_CALLS = frozenset({
-    "Random", "RandomState", "default_rng", "seed", "MT19937", "PCG64", "Philox",
+_CONSTRUCTORS = frozenset({
+    "Random", "RandomState", "default_rng", "SeedSequence", "MT19937", "PCG64",
+    "Philox",
 })  # fmt: skip
+_CHANGING_SEEDS = frozenset({"time", "time_ns", "getpid", "urandom"})
 
 received: list[Any] = []
 """The generators that this process has received with code and settings."""
@@ -44,22 +46,55 @@ def global_name(value: Any) -> str:
 
 
 def without_seed(generators: list[Any], modules: Collection[str]) -> list[Any]:
-    """Return those generators for which the source shows no fixed seed.
+    """Return those generators that a cell or one of `modules` has made without a seed.
 
-    That is shown by the statement that makes a variable of one of `modules`, or by a
-    program that seeds all its generators.
+    For a variable, its last assignment tells. The others, such as those inside objects,
+    have no seed if any other statement makes a generator without one.
     """
     bodies = {module: statements.top_level(module) for module in modules}
-    program = [statement for body in bodies.values() for statement in body]
-    if _has_fixed_seeds([*program, *_main_statements()]):
-        return []
-    seeded = set()
+    bodies["__main__"] = list(_main_statements())
+    assigned: dict[int, bool] = {}
+    others_lack_seeds = False
     for module, body in bodies.items():
+        scope = variables_of(module)
         for statement in body:
-            if isinstance(statement, ast.Assign) and _has_fixed_seeds([statement]):
-                values = map(variables_of(module).get, statements.bound_by(statement))
-                seeded |= {id(getattr(x, "_bit_generator", x)) for x in values}
-    return [generator for generator in generators if id(generator) not in seeded]
+            lacks_seed = any(_lacks_seed(node, scope) for node in ast.walk(statement))
+            generator = _assigned_generator(statement, scope)
+            if generator is None:
+                others_lack_seeds |= lacks_seed
+            else:
+                assigned[id(generator)] = lacks_seed
+    return [x for x in generators if assigned.get(id(x), others_lack_seeds)]
+
+
+def _assigned_generator(statement: ast.stmt, scope: dict[str, Any]) -> Any:
+    """Return the generator of a statement such as ``rng = Random()``, else None."""
+    match statement:
+        case ast.Assign([ast.Name(name)], call) | ast.AnnAssign(
+            ast.Name(name), _, ast.expr() as call
+        ) if _callee(call) in _CONSTRUCTORS:
+            return getattr(scope.get(name), "_bit_generator", scope.get(name))
+    return None
+
+
+def _callee(node: ast.AST) -> str:
+    return (
+        ast.unparse(node.func).rpartition(".")[2] if isinstance(node, ast.Call) else ""
+    )
+
+
+def _lacks_seed(node: ast.AST, scope: dict[str, Any]) -> bool:
+    """Return whether a node makes a generator from the system's entropy or clock."""
+    if not isinstance(node, ast.Call) or _callee(node) not in _CONSTRUCTORS:
+        return False
+    match [*node.args, *(keyword.value for keyword in node.keywords)]:
+        case [ast.Name(name), *_]:
+            return name in scope and scope[name] is None
+        case [ast.Constant(value), *_]:
+            return value is None
+        case [seed, *_]:
+            return not _CHANGING_SEEDS.isdisjoint(map(_callee, ast.walk(seed)))
+    return True
 
 
 def _main_statements() -> Iterator[ast.stmt]:
@@ -68,23 +103,6 @@ def _main_statements() -> Iterator[ast.stmt]:
     script = "".join(linecache.getlines(main.get("__file__") or ""))
     for text in script, *main.get("_ih", ()):
         yield from statements.parse(text.encode())
-
-
-def _has_fixed_seeds(body: Iterable[ast.stmt]) -> bool:
-    """Return whether statements seed generators, and only with fixed values."""
-    seeds = []
-    for node in (node for statement in body for node in ast.walk(statement)):
-        if isinstance(node, ast.Call):
-            owner, _, name = ast.unparse(node.func).rpartition(".")
-            is_global = name == "seed" and owner.endswith("random")
-            if name in _SEEDING_CALLS and not is_global:
-                seeds.append([*node.args, *(word.value for word in node.keywords)])
-    return bool(seeds) and all(seed and _is_fixed(seed[0]) for seed in seeds)
-
-
-def _is_fixed(seed: ast.expr) -> bool:
-    has_call = any(isinstance(node, ast.Call) for node in ast.walk(seed))
-    return not has_call and ast.unparse(seed) != "None"
 
 
 # The receiving side.

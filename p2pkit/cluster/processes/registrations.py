@@ -7,6 +7,7 @@ inside the library, which is not copied, so another process repeats them.
 import ast
 import pickle
 import sys
+import traceback
 from collections.abc import Collection, Iterator
 from contextlib import suppress
 from pathlib import Path
@@ -15,8 +16,11 @@ from typing import Any, NamedTuple
 
 from p2pkit.cluster.processes import statements
 from p2pkit.cluster.processes.statements import Statements
+from p2pkit.core import ClusterError
 from p2pkit.core._sources import source_of
 from p2pkit.core._user_code import is_user_module, variables_of
+
+_REGISTERING_VERBS = "register", "add_", "bind", "pickle"
 
 
 class Registration(NamedTuple):
@@ -61,11 +65,7 @@ def _find(module: str) -> Iterator[Registration]:
         calls = _calls_in(statement)
         values = [_value_of(x, scope) for call in calls for x in call.args]
         classes = [x for x in values if _is_users(x, type)]
-        if not (
-            classes
-            or any(_is_users(x, FunctionType) for x in values)
-            or _has_lambda(calls)
-        ):
+        if not _registers(calls, values):
             continue
         libraries = [_library_of(statements.root_of(x.func), body) for x in calls]
         if all(libraries):
@@ -84,8 +84,16 @@ def _calls_in(statement: ast.stmt) -> list[ast.Call]:
     return []
 
 
-def _has_lambda(calls: list[ast.Call]) -> bool:
-    return any(isinstance(x, ast.Lambda) for call in calls for x in call.args)
+def _registers(calls: list[ast.Call], values: list[Any]) -> bool:
+    """Return whether calls, with these arguments, give a library code to keep.
+
+    Most calls that take a function compute something with it, and must not run again.
+    """
+    has_lambda = any(isinstance(x, ast.Lambda) for call in calls for x in call.args)
+    if has_lambda or any(_is_users(value, FunctionType) for value in values):
+        names = (ast.unparse(call.func).rpartition(".")[2] for call in calls)
+        return all(name.startswith(_REGISTERING_VERBS) for name in names)
+    return any(_is_users(value, type) for value in values)
 
 
 def _computing(statement: ast.stmt, earlier: list[ast.stmt]) -> list[ast.stmt]:
@@ -167,7 +175,17 @@ def repeat(
         return
     _done.add((module, code))
     copied = {kind: dict(vars(kind)) for kind in classes}
-    statements.run(module, source, code, inputs)
+    try:
+        statements.run(module, source, code, inputs)
+    except Exception as error:  # the user's statement may raise anything
+        frames = traceback.extract_tb(error.__traceback__)
+        line = next(x for x in frames if x.filename == code.co_filename)
+        reason = (
+            f"other processes repeat line {line.lineno} of {module.__name__}, since it "
+            f"passes your code to a library, and it raises {error!r} there. If they do "
+            "not need it, put it in a function, and call that"
+        )
+        raise ClusterError(reason) from error
     for kind, attributes in copied.items():
         for name, value in attributes.items():
             if vars(kind).get(name) is not value:

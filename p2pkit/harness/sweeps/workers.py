@@ -80,7 +80,7 @@ def run_cells(
             for index, data in results:
                 left.remove(keys[index])
                 outcome = unpack(data)
-                is_loaded = NOT_LOADED not in outcome.error
+                is_loaded = not outcome.error.startswith(NOT_LOADED)
                 if not is_loaded and (cause := packer.explain_loading(function)):
                     reason = (
                         f"the sweep cannot be sent to its worker processes: {cause}"
@@ -104,9 +104,9 @@ def _run(work: bytes, packed: bytes) -> bytes:
         log = InputLog()
         try:
             function, sys.argv[:], has_many_seeds = unpack(work)
-        except Exception as error:  # loading may raise anything
+        except Exception as error:  # noqa: BLE001  # loading may raise anything
             reason = f"{NOT_LOADED}: {type(error).__name__}: {error}"
-            raise ClusterError(reason + library_advice()) from error
+            return _failure(reason + library_advice(), *warned)
         cell = unpack(packed)
         random.seed(cell["seed"])
         numpy.random.seed(cell["seed"] % 2**32)

@@ -100,6 +100,29 @@ def test_a_layer_is_bound_though_no_method_names_it(load):
         mine.split_layers(mine.UDP, mine.tools.Probe, dport=4999)
 
 
+def test_a_computation_with_a_callback_is_not_repeated(load, tmp_path):
+    path = tmp_path / "calls.txt"
+    mine = load(
+        "import numpy as np\ndef note(row):\n"
+        f"    with open({str(path)!r}, 'a') as file: return file.write('x')\n"
+        "np.apply_along_axis(note, 1, [[0]])\ndef answer(): return int(np.sum([1]))"
+    )
+
+    assert (answer_of(mine), path.read_text()) == (1, "x")
+
+
+def test_imports_work_when_the_working_directory_is_gone(load, tmp_path, monkeypatch):
+    monkeypatch.syspath_prepend("")
+    (tmp_path / "gone").mkdir()
+    monkeypatch.chdir(tmp_path / "gone")
+    if sys.platform != "win32":  # which cannot remove it
+        (tmp_path / "gone").rmdir()
+
+    mine = load("import tools.inner", {"tools/inner.py": "SIZE = 3"})
+
+    assert mine.tools.inner.SIZE == 3
+
+
 def test_a_call_of_a_copied_object_is_not_repeated(load):
     mine = load(
         "import queue\nKINDS = queue.Queue()\nKINDS.put(Hello)\n"
@@ -265,9 +288,10 @@ class Schedule:
     def __init__(self, *seed):
         self.rng = {nested}
 
-RNG, SCHEDULE = random.Random({seed}), Schedule(5)
+RNG = random.Random({seed})
+SCHEDULE = Schedule(5)
 NUMPY = numpy.random.default_rng({seed})
-FIXED = random.Random(3)
+FIXED = random.Random(int("3"))
 
 def answer():
     return RNG.random(), NUMPY.random(), SCHEDULE.rng.random(), FIXED.random()
@@ -276,8 +300,12 @@ def answer():
 
 @pytest.mark.parametrize(
     ("seed", "nested", "distinct"),
-    [("", "random.Random()", [3, 3, 3, 1]), ("1", "random.Random(seed[0])", [1] * 4)],
-    ids=["unseeded", "seeded"],
+    [
+        ("", "random.Random()", [3, 3, 3, 1]),
+        ("", "random.Random(seed[0])", [3, 3, 1, 1]),
+        ("1", "random.Random(seed[0])", [1] * 4),
+    ],
+    ids=["unseeded", "mixed", "seeded"],
 )
 def test_only_a_seed_makes_hosts_draw_the_same_numbers(load, seed, nested, distinct):
     mine = load(DRAWS.format(seed=seed, nested=nested))
