@@ -15,7 +15,7 @@ from p2pkit.core.errors import P2PError
 
 F = TypeVar("F", bound=Callable[..., Any])
 
-_DRIVER_PACKAGES = ("cluster", "core", "net", "scenes", "sim")
+_DRIVER_PACKAGES = ("calls", "cluster", "core", "net", "scenes", "sim")
 _MACHINERY = (
     *(os.path.join(PACKAGE_DIR, package, "") for package in _DRIVER_PACKAGES),
     os.path.join(STDLIB_DIR, "concurrent", ""),

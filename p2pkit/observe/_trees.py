@@ -1,6 +1,6 @@
 """Builds the tree of a path from its events: each hop's parent, and its depth.
 
-A depth is counted as in the story of a followed call, see ``scenes/hops.py``.
+A depth is counted as in the story of a followed call, see ``calls/hops.py``.
 """
 
 from collections.abc import Sequence

@@ -18,6 +18,8 @@ from weakref import WeakKeyDictionary
 from msgspec import NODEFAULT, Struct
 from msgspec.structs import fields
 
+from p2pkit.calls.following import Follower, Report
+from p2pkit.calls.silent_call import SilentCall
 from p2pkit.cluster.control.journal import record_calls
 from p2pkit.cluster.control.operations import FollowedOperation
 from p2pkit.cluster.telemetry.tables import with_names
@@ -37,9 +39,7 @@ from p2pkit.faults import Partition
 from p2pkit.observe.epidemic import receipt_of
 from p2pkit.protocols.registry import describe, listing_of
 from p2pkit.scenes.actions import actions_of
-from p2pkit.scenes.following import Follower, Report
 from p2pkit.scenes.scripts import CALL_TIMEOUT_S, ScriptRunner
-from p2pkit.scenes.silent_call import SilentCall
 from p2pkit.scenes.slides import DrawnSlide, Part, run_slides
 
 if TYPE_CHECKING:

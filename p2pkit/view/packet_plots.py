@@ -13,10 +13,10 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 import numpy as np
 
+from p2pkit.calls.cost import Cost
+from p2pkit.calls.summary import PARTS
 from p2pkit.core import LocalProtocolError
 from p2pkit.observe.capture.ledger import Ledger
-from p2pkit.scenes.cost import Cost
-from p2pkit.scenes.story import PARTS
 from p2pkit.view.model.layout import natural_key
 from p2pkit.view.model.picture import PART_COLORS
 from p2pkit.view.plots import (

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     import pandas as pd
     from matplotlib.axes import Axes
 
-    from p2pkit.scenes.cost import Cost
+    from p2pkit.calls.cost import Cost
 
 SENT_COLOR = "#31688e"
 RECEIVED_COLOR = "#b8c9d6"

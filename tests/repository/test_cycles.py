@@ -1,4 +1,4 @@
-"""No module of the cluster, the scenes or the harness is in an import cycle."""
+"""No module of these packages is in an import cycle."""
 
 import grimp
 import networkx as nx
@@ -7,7 +7,7 @@ import pytest
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    "package", ["p2pkit.cluster", "p2pkit.scenes", "p2pkit.harness"]
+    "package", ["p2pkit.cluster", "p2pkit.calls", "p2pkit.scenes", "p2pkit.harness"]
 )
 def test_no_module_is_in_an_import_cycle(package: str) -> None:
     # grimp also counts imports inside functions and under TYPE_CHECKING.

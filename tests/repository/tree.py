@@ -13,7 +13,7 @@ PACKAGE = ROOT / "p2pkit"
 TESTS = ROOT / "tests"
 KIT = (
     "core", "sim", "net", "faults", "protocols", "attacks", "observe", "cluster",
-    "scenes", "view", "cli", "textbook",
+    "calls", "scenes", "view", "cli", "textbook",
 )  # fmt: skip
 
 

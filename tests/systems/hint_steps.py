@@ -325,8 +325,8 @@ def steps_to_hits(user, walkers, words="birch"):
     steps = 0
     for node in ("n00", "n06", "n10", "n14", "n20", "n22", "n27", "n30") * 2:
         assert "from n" in user.act("walk", node, walkers=walkers, words=words)
-        story = director(user.cluster).latest_report().story
-        steps += max(message.hop for message in story.messages if message.leads)
+        summary = director(user.cluster).latest_report().summary
+        steps += max(message.hop for message in summary.messages if message.leads)
     return steps
 
 
@@ -465,9 +465,9 @@ def _(user):
 def _(user):
     user.isolate_picture()
     assert "found n" in user.act("lookup", "n03")
-    story = director(user.cluster).latest_report().story
-    route = ["n03", *(request.target for request in story.forward)]
-    left = [(story.key - user.cluster[name].id) % 2**160 for name in route]
+    summary = director(user.cluster).latest_report().summary
+    route = ["n03", *(request.target for request in summary.forward)]
+    left = [(summary.key - user.cluster[name].id) % 2**160 for name in route]
     assert len(left) > 1
     assert all(after < before for before, after in pairwise(left))
     first, second, *_ = user.table("n03", "Ring")[1]["nodes"]

@@ -7,10 +7,10 @@ from contextlib import contextmanager
 import msgspec
 
 from p2pkit import watch
+from p2pkit.calls.summary_text import without_reach
 from p2pkit.observe.frames import NodeLook
 from p2pkit.scenes.director import director
 from p2pkit.scenes.start import start_scene
-from p2pkit.scenes.story_text import without_reach
 from tests.systems.scene_user import User
 
 NODE_BUTTONS = {"kill": "Kill", "restart": "Restart", "pause": "Freeze"}

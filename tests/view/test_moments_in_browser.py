@@ -9,7 +9,7 @@ from p2pkit.core import MsgpackCodec, PeerUnreachable, Protocol
 from p2pkit.protocols import Kademlia
 from p2pkit.scenes.director import director
 from p2pkit.scenes.start import start_scene
-from tests.scenes.stories import Token
+from tests.calls.summaries import Token
 from tests.support.browser import Visitor
 from tests.systems.page_user import SLIDE, using_page
 

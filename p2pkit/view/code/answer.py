@@ -6,8 +6,8 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import Any
 
+from p2pkit.calls.summary_text import duration_text
 from p2pkit.protocols.wording import counted, listed
-from p2pkit.scenes.story_text import duration_text
 from p2pkit.view.code.comparison import PHASE_CLAIMS, Side
 from p2pkit.view.code.pictures import DrawnOperation
 from p2pkit.view.code.story import Narrator
@@ -27,7 +27,7 @@ def operations_shown(sides: Sequence[Side]) -> list[DrawnOperation | None]:
         old, new = (side.operations.get(number) for side in (sides[0], sides[-1]))
         if old is None or new is None:
             return False, 0.0, True, number
-        change = _change(len(old.story.messages), len(new.story.messages))
+        change = _change(len(old.summary.messages), len(new.summary.messages))
         return _outcome(old) != _outcome(new), change, old.route != new.route, number
 
     numbers = {number for side in sides for number in side.operations}
@@ -40,8 +40,8 @@ def _change(old: float, new: float) -> float:
 
 
 def _outcome(operation: DrawnOperation) -> str:
-    story = operation.story
-    return "an error" if story.error else story.result or "nothing"
+    summary = operation.summary
+    return "an error" if summary.error else summary.result or "nothing"
 
 
 def headline(original: Side, edited: Side) -> str:
@@ -51,7 +51,7 @@ def headline(original: Side, edited: Side) -> str:
     old, new = operations_shown([original, edited])
     clauses = []
     if old and new and (changes := list(_operation_changes(old, new))):
-        call = f"{new.story.origin}'s {new.story.title}"
+        call = f"{new.summary.origin}'s {new.summary.title}"
         clauses.append(f"{call} {' and '.join(changes[:MAX_CLAUSES])}")
     is_result_told = bool(old and new and _outcome(old) != _outcome(new))
     if not is_result_told and (finding := next(_new_findings(original, edited), "")):
@@ -64,15 +64,15 @@ def headline(original: Side, edited: Side) -> str:
 def _operation_changes(old: DrawnOperation, new: DrawnOperation) -> Iterator[str]:
     if _outcome(old) != _outcome(new):
         yield f"returns {_outcome(new)} instead of {_outcome(old)}"
-    if old.story.reached != new.story.reached:
-        nodes = counted(new.story.reached, "node")
-        yield f"reaches {nodes} instead of {old.story.reached}"
-    before, after = (len(operation.story.messages) for operation in (old, new))
+    if old.summary.reached != new.summary.reached:
+        nodes = counted(new.summary.reached, "node")
+        yield f"reaches {nodes} instead of {old.summary.reached}"
+    before, after = (len(operation.summary.messages) for operation in (old, new))
     if before != after:
         yield f"costs {counted(after, 'message')} instead of {before:,}"
-    elif old.story.cost.wire_bytes != new.story.cost.wire_bytes:
-        size = counted(new.story.cost.wire_bytes, "byte")
-        yield f"costs {size} instead of {old.story.cost.wire_bytes:,}"
+    elif old.summary.cost.wire_bytes != new.summary.cost.wire_bytes:
+        size = counted(new.summary.cost.wire_bytes, "byte")
+        yield f"costs {size} instead of {old.summary.cost.wire_bytes:,}"
     if _change(old.took_s, new.took_s) > NOTABLE_SHARE:
         took = duration_text(new.took_s)
         yield f"takes {took} instead of {duration_text(old.took_s)}"
@@ -96,8 +96,8 @@ def _is_traffic_notable(
     original: Side, edited: Side, old: DrawnOperation, new: DrawnOperation
 ) -> bool:
     """Return whether the messages besides those of the drawn call changed much."""
-    before = original.messages - len(old.story.messages)
-    after = edited.messages - len(new.story.messages)
+    before = original.messages - len(old.summary.messages)
+    after = edited.messages - len(new.summary.messages)
     return _change(before, after) > NOTABLE_SHARE
 
 
@@ -127,7 +127,7 @@ def panels(sides: Sequence[Side], narrators: Sequence[Narrator]) -> list[Any]:
     routes = {operation and operation.route for operation in operations}
     shows_state = len(routes) == 1 and states[0]["looks"] != states[-1]["looks"]
     most_bytes = max(
-        (operation.story.cost.wire_bytes for operation in operations if operation),
+        (operation.summary.cost.wire_bytes for operation in operations if operation),
         default=0,
     )
     side_panels: list[dict[str, Any]] = []
@@ -150,16 +150,16 @@ def _cost(operation: DrawnOperation | None, most_bytes: int) -> dict[str, Any]:
     """Return the sentence, the cost, and its parts as shares of `most_bytes`."""
     if operation is None:
         return {"cost": "", "bar": []}
-    story = operation.story
-    messages = counted(len(story.messages), "message")
+    summary = operation.summary
+    messages = counted(len(summary.messages), "message")
     duration = duration_text(operation.took_s).replace(" ", "\N{NO-BREAK SPACE}")
-    cost = f"{messages}, {story.cost.wire_bytes:,} bytes, {duration}"
+    cost = f"{messages}, {summary.cost.wire_bytes:,} bytes, {duration}"
     return {
-        "sentence": story.sentence,
-        "cost": f"at least {cost}" if story.is_lower_bound else cost,
+        "sentence": summary.sentence,
+        "cost": f"at least {cost}" if summary.is_lower_bound else cost,
         "bar": [
             [part, PART_COLORS[part], size_bytes / most_bytes]
-            for part, size_bytes in story.cost.parts.items()
+            for part, size_bytes in summary.cost.parts.items()
             if size_bytes
         ],
     }

@@ -19,6 +19,7 @@ from typing import Any, NamedTuple
 from msgspec import Struct
 from msgspec.structs import FieldInfo, fields
 
+from p2pkit.calls.following import Follower
 from p2pkit.cluster import Cluster
 from p2pkit.cluster.control import journal
 from p2pkit.core import ClusterError, Crashed, LocalProtocolError, P2PError, Record
@@ -26,7 +27,6 @@ from p2pkit.core.value_text import value_text
 from p2pkit.protocols.registry import listing_of
 from p2pkit.scenes.director import director
 from p2pkit.scenes.examples import verdicts
-from p2pkit.scenes.following import Follower
 from p2pkit.scenes.scenario import SETTLE_S, ScenarioRun, scenario_of
 from p2pkit.view.code import clusters
 from p2pkit.view.code.pictures import DrawnOperation, draw_operation

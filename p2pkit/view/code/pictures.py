@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Any, NamedTuple
 
+from p2pkit.calls.following import Follower
+from p2pkit.calls.summary import CallSummary
 from p2pkit.cluster import Cluster
 from p2pkit.cluster.telemetry.looks import LookTracker
 from p2pkit.cluster.telemetry.overlay import Member, Names
 from p2pkit.core import Address, Record
 from p2pkit.observe.frames import Frame, Legend, Scene
 from p2pkit.protocols.registry import describe
-from p2pkit.scenes.following import Follower
-from p2pkit.scenes.story import Story
 from p2pkit.view.code.tracer import CodeRun, Step
 from p2pkit.view.render.operation.figure import narrow_route
 
@@ -75,21 +75,21 @@ def merged_looks(steps: Iterable[Mapping[str, Any]]) -> dict[str, Any]:
 
 
 class DrawnOperation(NamedTuple):
-    """A call's story, the time until its result or its rumor's end, and its SVG."""
+    """A call's summary, the time until its result or its rumor's end, and its SVG."""
 
-    story: Story
+    summary: CallSummary
     took_s: float
     route: str
 
 
 def draw_operation(cluster: Cluster, follower: Follower) -> DrawnOperation:
     """Return what the live view would show of a followed call."""
-    story = follower.report().story
+    summary = follower.report().summary
     route = ""
-    if story.forward:
+    if summary.forward:
         ids = {node.name: node.id for node in cluster.run.records}
         bits = getattr(cluster.config, "id_bits", 160)
         hints = [describe(cluster.protocol_class).layout]
-        route = narrow_route(story, ids, bits, follower.operation.alive, hints)
-    took_s = max(story.took_s or 0.0, story.spread_s or 0.0)
-    return DrawnOperation(story, round(took_s, 3), route)
+        route = narrow_route(summary, ids, bits, follower.operation.alive, hints)
+    took_s = max(summary.took_s or 0.0, summary.spread_s or 0.0)
+    return DrawnOperation(summary, round(took_s, 3), route)

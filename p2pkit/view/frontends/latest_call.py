@@ -5,11 +5,11 @@ from dataclasses import dataclass, replace
 from typing import Any
 from weakref import WeakKeyDictionary
 
+from p2pkit.calls.following import Report
 from p2pkit.cluster import Cluster
 from p2pkit.core import ClusterError
 from p2pkit.core.libraries import notebook_shell
 from p2pkit.scenes.director import director
-from p2pkit.scenes.following import Report
 from p2pkit.view.model.layout import overlay_of
 from p2pkit.view.model.route import changes_since
 
@@ -27,7 +27,7 @@ _seen_by_suspended: WeakKeyDictionary[Cluster, _LastSeen] = WeakKeyDictionary()
 
 
 class LatestCall:
-    """Has calls followed, and calls `redraw` after a cell that changed their story.
+    """Has calls followed, and calls `redraw` after a cell that changed their summary.
 
     Displaying a widget anew resets it, so a view that `is_live` is redrawn only once,
     after its cluster has closed.
@@ -135,9 +135,9 @@ class LatestCall:
             self._read_overlay_if_called()
             return
         report = self.report()
-        story = report.story if report else None  # a rewind removes it
-        shown = story, self.silent_line()
-        if shown != self._drawn and (story or not self.is_cluster_closed):
+        summary = report.summary if report else None  # a rewind removes it
+        shown = summary, self.silent_line()
+        if shown != self._drawn and (summary or not self.is_cluster_closed):
             self._drawn = shown
             self._redraw()
 

@@ -1,4 +1,4 @@
-"""A story's route on the overlay, in the colors of its figure.
+"""A summary's route on the overlay, in the colors of its figure.
 
 The live view, a still and a pyvis page all draw these same arrows and marks.
 """
@@ -6,9 +6,9 @@ The live view, a still and a pyvis page all draw these same arrows and marks.
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import Any, NamedTuple
 
+from p2pkit.calls.summary import CallMessage, CallSummary, Role
 from p2pkit.observe.frames import HUES, Note
 from p2pkit.protocols.wording import counted, listed
-from p2pkit.scenes.story import Role, Story, StoryMessage
 from p2pkit.view.model.layout import Positions, evened_out, places
 from p2pkit.view.model.picture import (
     MAX_LINES,
@@ -49,7 +49,7 @@ MEANINGS: dict[str, dict[Role, str]] = {
     "requests": {"useful": "request", "wasted": "unneeded request"},
     "all": {"useful": "route"},
 }
-"""What the color of an arrow means, by `Story.route`."""
+"""What the color of an arrow means, by `CallSummary.route`."""
 
 
 class Arrow(NamedTuple):
@@ -69,7 +69,7 @@ class Arrow(NamedTuple):
 
 
 class Route(NamedTuple):
-    """What is drawn of a story on the overlay.
+    """What is drawn of a summary on the overlay.
 
     `fills` has the color of each node that took part. Those in `ends`, the caller and
     the finders, stand out. `note` says what is left out. `outsider` names an origin
@@ -97,14 +97,14 @@ def layout_beside_figure(layout: str | None, graph: Any) -> str | Positions | No
     return evened_out(places(graph, "force"))
 
 
-def route_of(story: Story, nodes: int = 0) -> Route:
-    """Return the route of a story, with one arrow for equal messages on a link.
+def route_of(summary: CallSummary, nodes: int = 0) -> Route:
+    """Return the route of a summary, with one arrow for equal messages on a link.
 
     `nodes` is the size of the overlay.
     """
-    links: dict[tuple[str, str, bool], StoryMessage] = {}
+    links: dict[tuple[str, str, bool], CallMessage] = {}
     for message in sorted(
-        story.forward, key=lambda sent: (not sent.leads, not sent.is_first)
+        summary.forward, key=lambda sent: (not sent.leads, not sent.is_first)
     ):
         links.setdefault(
             (message.source, message.target, message.drawn_role == "lost"), message
@@ -117,33 +117,33 @@ def route_of(story: Story, nodes: int = 0) -> Route:
             if sent.leads or sent.drawn_role not in ("wasted", "other")
         ]
     chosen = sorted(chosen[:MAX_LINES], key=lambda message: message.number)
-    is_numbered = _is_numbered(story, len(chosen))
+    is_numbered = _is_numbered(summary, len(chosen))
     arrows = [_arrow(message, is_numbered) for message in chosen]
     if nodes > MAX_NODES_IN_FRONT or len(arrows) > MAX_REPEATS:
         arrows = _with_result_in_front(arrows)
     fills = {
-        sent.target: NODE_COLORS[sent.role] for sent in story.forward if sent.is_first
+        sent.target: NODE_COLORS[sent.role] for sent in summary.forward if sent.is_first
     }
-    ends = dict.fromkeys(story.finders, ROLE_COLORS["result"])
-    ends[story.origin] = CALLER_COLOR
+    ends = dict.fromkeys(summary.finders, ROLE_COLORS["result"])
+    ends[summary.origin] = CALLER_COLOR
     involved = {name for arrow in arrows if not arrow.recedes for name in arrow[:2]}
     if len(involved) > MAX_NAMED:
         involved = {arrow.target for arrow in arrows if arrow.leads}
-    named = [story.origin, *story.finders[:MAX_NAMED], *sorted(involved)]
+    named = [summary.origin, *summary.finders[:MAX_NAMED], *sorted(involved)]
     note = ""
     if len(arrows) < len(links):
         note = f"{len(arrows):,} of the route's {len(links):,} arrows are drawn"
-    legend = list(_legend(story))
+    legend = list(_legend(summary))
     named = list(dict.fromkeys(named))
-    outsider = story.origin if story.is_attack else ""
+    outsider = summary.origin if summary.is_attack else ""
     return Route(arrows, fills | ends, list(ends), named, legend, note, outsider)
 
 
-def _is_numbered(story: Story, arrows: int) -> bool:
-    return arrows <= MAX_NUMBERED and not story.may_have_more_hops
+def _is_numbered(summary: CallSummary, arrows: int) -> bool:
+    return arrows <= MAX_NUMBERED and not summary.may_have_more_hops
 
 
-def _arrow(message: StoryMessage, is_numbered: bool) -> Arrow:
+def _arrow(message: CallMessage, is_numbered: bool) -> Arrow:
     role = message.drawn_role
     has_label = (is_numbered or message.leads) and role != "lost"
     label = str(message.hop) if has_label else ""
@@ -163,29 +163,29 @@ def _with_result_in_front(arrows: list[Arrow]) -> list[Arrow]:
     ]
 
 
-def _legend(story: Story) -> Iterator[Swatch]:
-    yield Swatch("ringed", CALLER_COLOR, "attacker" if story.is_attack else "caller")
-    meanings = MEANINGS[story.route] | {"other": "to a node already reached"}
+def _legend(summary: CallSummary) -> Iterator[Swatch]:
+    yield Swatch("ringed", CALLER_COLOR, "attacker" if summary.is_attack else "caller")
+    meanings = MEANINGS[summary.route] | {"other": "to a node already reached"}
     # A trace does not know whether a request or its reply was lost.
-    meanings["lost"] = "lost" if story.cost.parts else "no answer"
-    if story.is_attack:
+    meanings["lost"] = "lost" if summary.cost.parts else "no answer"
+    if summary.is_attack:
         meanings["useful"] = "forged, or caused by it"
         meanings["result"] = "answer to the claimed address"
-        failed = (sent for sent in story.forward if sent.role == "lost")
+        failed = (sent for sent in summary.forward if sent.role == "lost")
         fates = {"dropped" if sent.refusal else "lost" for sent in failed}
         meanings["lost"] = " or ".join(sorted(fates))
-    if any(message.held_by for message in story.forward):
+    if any(message.held_by for message in summary.forward):
         meanings["lost"] = f"held back or {meanings['lost'] or 'lost'}"
-    roles = {message.drawn_role for message in story.forward}
+    roles = {message.drawn_role for message in summary.forward}
     for role, meaning in meanings.items():
         if role in roles:
             yield Swatch(
                 "dash" if role == "lost" else "line", ROLE_COLORS[role], meaning
             )
-    if any(message.leads for message in story.forward):
-        meaning = "led to the result" if story.finders else "its reply ended the call"
+    if any(message.leads for message in summary.forward):
+        meaning = "led to the result" if summary.finders else "its reply ended the call"
         yield Swatch("line", ROLE_COLORS["result"], meaning)
-    if story.finders:
+    if summary.finders:
         yield Swatch("ringed", ROLE_COLORS["result"], "gave the result")
 
 

@@ -17,7 +17,7 @@ class DrawnCall(NamedTuple):
     message: dict[str, Any]  # of the type ``play``
     path: Any = None
     key: int | None = None  # that it has looked up
-    call: Call | None = None  # its story and its figure
+    call: Call | None = None  # its summary and its figure
     alive: Collection[str] | None = None  # when it began; None for a played path
 
     @property

@@ -3,10 +3,10 @@
 from collections import Counter
 from typing import Any
 
+from p2pkit.calls.packets import Carried
 from p2pkit.cluster.control.run import ClusterRun
 from p2pkit.core.guide import Opened, Sent
 from p2pkit.observe.capture.encapsulation import PAYLOAD
-from p2pkit.scenes.packets import Carried
 from p2pkit.view.sessions.panels import packet_content
 
 VALUE = "value"

@@ -165,7 +165,7 @@ class GuidedRun:
             *problems,
         ]
         if report := director(self.cluster).latest_report():
-            texts.append(report.story.sentence)
+            texts.append(report.summary.sentence)
         scene = current_scene(self.cluster.run)
         checks = verdicts(self.cluster)
         failed = [check.line() for check in checks if not check]

@@ -11,13 +11,13 @@ from typing import Any
 import msgspec
 from msgspec.structs import asdict
 
+from p2pkit.calls.following import Follower, Report
+from p2pkit.calls.summary import HEADERS, CallSummary
+from p2pkit.calls.summary_text import main_clause, without_reach
 from p2pkit.cluster.control.operations import FollowedOperation
 from p2pkit.core import LocalProtocolError, P2PError, brief, format_address, short
 from p2pkit.observe.frames import Frame
 from p2pkit.observe.paths import Hop
-from p2pkit.scenes.following import Follower, Report
-from p2pkit.scenes.story import HEADERS, Story
-from p2pkit.scenes.story_text import main_clause, without_reach
 from p2pkit.view.model import picture
 
 COLORS: dict[str, Any] = {
@@ -83,45 +83,45 @@ def play_message(
 
 def operation_message(follower: Follower, report: Report) -> dict[str, Any]:
     """Return the fields that make a path a followed operation: its cost and notes."""
-    story = report.story
-    notes = story.notes
-    if len(story.messages) > len(report.hops):
+    summary = report.summary
+    notes = summary.notes
+    if len(summary.messages) > len(report.hops):
         notes = [f"Only the first {len(report.hops):,} have a step.", *notes]
     cost = {
-        "messages": len(story.messages),
-        "is_lower_bound": story.is_lower_bound,
-        "is_estimate": story.cost.is_estimate,
-        "wire_bytes": story.cost.wire_bytes,
-        "header_bytes": story.cost.parts[HEADERS],
-        "hops": story.hops,
-        "result_s": story.took_s,
+        "messages": len(summary.messages),
+        "is_lower_bound": summary.is_lower_bound,
+        "is_estimate": summary.cost.is_estimate,
+        "wire_bytes": summary.cost.wire_bytes,
+        "header_bytes": summary.cost.parts[HEADERS],
+        "hops": summary.hops,
+        "result_s": summary.took_s,
     }
     operation = follower.operation
-    arrivals_s = (x.at_s + x.took_s * (x.role != "lost") for x in story.messages)
+    arrivals_s = (x.at_s + x.took_s * (x.role != "lost") for x in summary.messages)
     ended_s = max([operation.ended_s or operation.began_s, *arrivals_s])
     return {
         "began_s": operation.began_s,
         "ended_s": None if operation.ended_s is None else ended_s,
-        "origin": story.origin,
+        "origin": summary.origin,
         "returned_s": operation.ended_s,
-        "outcome": _outcome(story, operation),
+        "outcome": _outcome(summary, operation),
         "alive": sorted(operation.alive),
         "cost": cost,
         "notes": notes,
-        "is_complete": story.is_complete,
+        "is_complete": summary.is_complete,
         "is_action": follower.is_action,
-        "is_attack": story.is_attack,
+        "is_attack": summary.is_attack,
     }
 
 
-def _outcome(story: Story, operation: FollowedOperation) -> str:
+def _outcome(summary: CallSummary, operation: FollowedOperation) -> str:
     """Return what is known when a call returns, although its messages may go on."""
-    subject = f"{story.origin}'s {story.title}".removeprefix("'s ")
-    if story.error:
-        return f"{subject} has failed ({main_clause(story.error)})."
+    subject = f"{summary.origin}'s {summary.title}".removeprefix("'s ")
+    if summary.error:
+        return f"{subject} has failed ({main_clause(summary.error)})."
     if operation.is_action:
         return without_reach(operation.result or "")
-    return f"{subject} has returned {story.result}".rstrip() + "."
+    return f"{subject} has returned {summary.result}".rstrip() + "."
 
 
 def encode_reply(command: Mapping[str, Any], answer: Mapping[str, Any]) -> str:

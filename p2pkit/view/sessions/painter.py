@@ -4,13 +4,13 @@ from itertools import chain, count
 from typing import Any
 from weakref import WeakKeyDictionary
 
+from p2pkit.calls import steps
+from p2pkit.calls.following import Follower, Report
+from p2pkit.calls.summary import CallSummary
 from p2pkit.core import short
 from p2pkit.core.description import Description
 from p2pkit.observe.frames import Frame, Scene
 from p2pkit.observe.paths import Hop
-from p2pkit.scenes import steps
-from p2pkit.scenes.following import Follower, Report
-from p2pkit.scenes.story import Story
 from p2pkit.view.model.layout import overlay_of
 from p2pkit.view.model.picture import key_of
 from p2pkit.view.model.route import route_of
@@ -39,7 +39,7 @@ class CallPainter:
         self._operations = WeakKeyDictionary[Follower, int]()
 
     def draw_operation(self, follower: Follower, report: Report) -> DrawnCall:
-        """Return the picture of a followed operation so far, without its story."""
+        """Return the picture of a followed operation so far, without its summary."""
         hops = report.hops
         message = messages.play_message(hops, None, follower.title, step=False)
         most = steps.MAX_LOOKS if report.is_complete else MAX_LOOKS_SO_FAR
@@ -69,18 +69,22 @@ class CallPainter:
             more["key_at"] = drawn.key / 2**self._id_bits
         return drawn._replace(message=drawn.message | more)
 
-    def with_story(self, drawn: DrawnCall, story: Story, scene: Scene) -> DrawnCall:
-        """Return a picture with the sentence, the figure and the route of its story."""
-        message = drawn.message | {"sentence": story.sentence}
-        if not (story.forward or story.cost.parts):  # a window of messages
+    def with_summary(
+        self, drawn: DrawnCall, summary: CallSummary, scene: Scene
+    ) -> DrawnCall:
+        """Return a picture with the sentence, the figure and the route of its call."""
+        message = drawn.message | {"sentence": summary.sentence}
+        if not (summary.forward or summary.cost.parts):  # a window of messages
             return drawn._replace(message=message)
         director = self._controller.director
         description = director.description if director else Description()
         graph = overlay_of(scene, is_bare=True)
         graph.graph["id_bits"] = self._id_bits
         hints = chain([description.layout], (kind for *_, kind in scene.edges))
-        figure = draw_figure(story, graph, hints, self._frame_store.layout, scene)
-        route = route_of(story, len(scene.nodes))._asdict() if story.forward else None
+        figure = draw_figure(summary, graph, hints, self._frame_store.layout, scene)
+        route = (
+            route_of(summary, len(scene.nodes))._asdict() if summary.forward else None
+        )
         message |= {"figure": figure.parts(), "route": route}
-        call = Call(story, description, figure=figure)
+        call = Call(summary, description, figure=figure)
         return drawn._replace(message=message, call=call)

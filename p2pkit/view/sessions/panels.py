@@ -7,12 +7,12 @@ A panel is a list of sections. A section has a `title`, and either `text` or a t
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
+from p2pkit.calls.packets import Carried, packet_of
 from p2pkit.cluster.control.in_flight import in_flight
 from p2pkit.cluster.control.run import ClusterRun
 from p2pkit.core import Contact, Counters, format_address, short
 from p2pkit.observe.capture.encapsulation import field_spans
 from p2pkit.observe.frames import Fields, Mark, fields_of
-from p2pkit.scenes.packets import Carried, packet_of
 from p2pkit.view.sessions.controller import Controller
 from p2pkit.view.sessions.messages import error_message
 

@@ -15,16 +15,16 @@ from math import inf
 from typing import Any, NamedTuple, Protocol
 from weakref import WeakSet
 
+from p2pkit.calls import steps
+from p2pkit.calls.following import Follower, Report
+from p2pkit.calls.path_summary import summary_of_path
+from p2pkit.calls.summary import CallSummary
+from p2pkit.calls.summary_text import error_text, without_reach
 from p2pkit.cluster.telemetry.pacing import Throttle
 from p2pkit.core import ClusterError, LocalProtocolError, P2PError
 from p2pkit.core.errors import close_on_error
 from p2pkit.observe.frames import Frame
 from p2pkit.observe.paths import Hop, hops_of
-from p2pkit.scenes import steps
-from p2pkit.scenes.following import Follower, Report
-from p2pkit.scenes.path_story import story_of_path
-from p2pkit.scenes.story import Story
-from p2pkit.scenes.story_text import error_text, without_reach
 from p2pkit.view.model.layout import Position, default_layout, overlay_of
 from p2pkit.view.model.picture import key_of
 from p2pkit.view.render.operation.figure import (
@@ -480,23 +480,23 @@ class Session:
         message["ended_s"] = max(hop.at_s + hop.took_s for hop in hops)
         with self._lock:
             graph = overlay_of(self.frame_store.film.scene(), is_bare=True)
-        story = story_of_path(what, hops, count_members(graph, hops))
+        summary = summary_of_path(what, hops, count_members(graph, hops))
         message["has_speed"] = speed is not None
-        self._show(DrawnCall(message, what, key_of(what)), story)
+        self._show(DrawnCall(message, what, key_of(what)), summary)
         return len(hops)
 
     def _hops(self, what: Any) -> list[Hop]:
         trace = getattr(self.cluster, "trace", ())
         return hops_of(what, trace, self.frame_store.node_names())
 
-    def _show(self, drawn: DrawnCall, story: Story | None = None) -> None:
+    def _show(self, drawn: DrawnCall, summary: CallSummary | None = None) -> None:
         """Make a picture the present one, in all current and future views."""
         with self._lock:
             self.frame_store.key = drawn.key
-            moved = self.frame_store.make_room(bool(story and story.forward))
-            if story is not None:
-                drawn = self._painter.with_story(
-                    drawn, story, self.frame_store.film.scene()
+            moved = self.frame_store.make_room(bool(summary and summary.forward))
+            if summary is not None:
+                drawn = self._painter.with_summary(
+                    drawn, summary, self.frame_store.film.scene()
                 )
             self._latest = self._painter.numbered(drawn)
             self._calls.put(self._latest)
@@ -626,15 +626,15 @@ class Session:
             self._followed = follower, now_s, shown
             return
         self._report = report
-        story = report.story
+        summary = report.summary
         cost = messages.operation_message(follower, report)["cost"]
-        state = follower, cost, report.is_complete, story.sentence
+        state = follower, cost, report.is_complete, summary.sentence
         self._followed = follower, now_s, state
         if state == shown or follower is self._dismissed:
             return
         if report.is_complete:
             self._settled.add(follower)
-        self._show(self._painter.draw_operation(follower, report), story)
+        self._show(self._painter.draw_operation(follower, report), summary)
 
     def _earlier(self) -> list[Follower]:
         director = self.controller.director
@@ -654,7 +654,7 @@ class Session:
                 with self._lock:
                     scene = self.frame_store.film.scene(drawn.message["ended_s"])
                     drawn = self._painter.numbered(
-                        self._painter.with_story(drawn, report.story, scene)
+                        self._painter.with_summary(drawn, report.summary, scene)
                     )
                     self._calls.put(drawn)
                     self.broadcast({"type": "earlier", "call": drawn.message})
@@ -706,10 +706,10 @@ class Session:
         """Clear a call that was cut short, or lost a node, when nodes were renamed."""
         if self._latest.alive is None or self._report is None:
             return
-        story = self._report.story
+        summary = self._report.summary
         renamed = {name for frame in frames for name in frame.gone}
         renamed = renamed.intersection(self._latest.alive)
-        on_route = {story.origin, *(message.target for message in story.messages)}
+        on_route = {summary.origin, *(message.target for message in summary.messages)}
         if renamed & on_route or (renamed and not self._report.is_complete):
             self._show(cleared(frames[-1].at_s))
 

@@ -20,10 +20,7 @@ from p2pkit.core import (
     topologies,
 )
 from p2pkit.scenes.director import director
-from tests.classroom.labs.solutions import COURSE
-from tests.classroom.labs.solved_classes import NODES, names_of, solved
-from tests.cluster.room.hall import hall_of
-from tests.scenes.generated_programs import (
+from tests.calls.generated_programs import (
     Witness,
     disturb,
     load,
@@ -32,7 +29,10 @@ from tests.scenes.generated_programs import (
     told,
     truth,
 )
-from tests.scenes.stories import final_report
+from tests.calls.summaries import final_report
+from tests.classroom.labs.solutions import COURSE
+from tests.classroom.labs.solved_classes import NODES, names_of, solved
+from tests.cluster.room.hall import hall_of
 from tests.support.sizes import large
 
 pytestmark = [
@@ -184,7 +184,7 @@ def test_a_guests_call_has_the_programs_messages_hops_and_losses(seeds):
             with measure_cost(room) as cost:
                 ada.run("first", first)
                 ada.inspect()  # after this round trip, the room knows that it has ended
-            story = (report := director(room).latest_report()) and report.story
+            summary = (report := director(room).latest_report()) and report.summary
             other.result(60)
             room.advance(1)  # time for any message that the count has missed
             expected = truth(room, "first")
@@ -193,7 +193,7 @@ def test_a_guests_call_has_the_programs_messages_hops_and_losses(seeds):
         assert len(cost.packets) == sum(not is_lost for *_, is_lost in expected), seed
         assert is_ambiguous or not cost.is_lower_bound, seed
         assert "Incomplete" not in repr(cost), seed
-        assert (told(story) if story else []) == expected, seed
+        assert (told(summary) if summary else []) == expected, seed
 
 
 @pytest.mark.parametrize("kind", [textbook.Kademlia, protocols.Kademlia])
@@ -245,6 +245,6 @@ def test_a_guests_rumor_is_told_by_its_text():
         room = hall.room.wait_ready()
         with room.frames():
             ada.publish(b"no exam")
-            sentence = final_report(room).story.sentence
+            sentence = final_report(room).summary.sentence
 
     assert "“no exam” took" in sentence

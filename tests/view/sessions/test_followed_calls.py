@@ -9,7 +9,7 @@ from p2pkit.cluster.telemetry import pacing
 from p2pkit.scenes.director import director
 from p2pkit.textbook import Kademlia
 from p2pkit.view.sessions import messages, session
-from tests.scenes.stories import final_report, watched
+from tests.calls.summaries import final_report, watched
 
 
 @pytest.fixture
@@ -36,11 +36,11 @@ def test_a_call_right_behind_another_is_drawn_a_moment_later(cluster, monkeypatc
         for node in cluster[:2]:
             node.lookup(1)
             view._session.refresh()
-        assert view._session.call_at(None).call.story.origin == "n00"
+        assert view._session.call_at(None).call.summary.origin == "n00"
 
         clock.monotonic = lambda: 2.0
         view._session.refresh()
-        assert view._session.call_at(None).call.story.origin == "n01"
+        assert view._session.call_at(None).call.summary.origin == "n01"
 
 
 def test_a_session_that_cannot_draw_a_call_closes_its_feed(

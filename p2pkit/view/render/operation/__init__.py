@@ -1,1 +1,1 @@
-"""The picture of one operation: a `Story` as SVG, for the live view and for stills."""
+"""The picture of one operation: a `CallSummary` as SVG, for views and for stills."""

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from itertools import accumulate, pairwise
 from math import ceil, dist, inf, sqrt
 
-from p2pkit.scenes.story import HopSummary, Story, StoryMessage, is_passed_along
+from p2pkit.calls.summary import CallMessage, CallSummary, HopSummary, is_passed_along
 from p2pkit.view.model.picture import ROLE_COLORS
 from p2pkit.view.render.operation.sheet import (
     HEIGHT,
@@ -57,14 +57,14 @@ class _Branch(Spot):
     row: int = 0
     half_width: float = 0.5  # in pitches
     children: list["_Branch"] = field(default_factory=list)
-    copies: list[StoryMessage] = field(default_factory=list)
+    copies: list[CallMessage] = field(default_factory=list)
 
 
 def draw_by_hop(sheet: Sheet, names: Sequence[str]) -> None:
-    """Draw a story among the live nodes with these names."""
-    story = sheet.story
-    forward = story.forward
-    is_walk = story.shape != "spreads" and is_passed_along(story.messages)
+    """Draw a summary among the live nodes with these names."""
+    summary = sheet.summary
+    forward = summary.forward
+    is_walk = summary.shape != "spreads" and is_passed_along(summary.messages)
     layouts = [_draw_winding, _draw_lanes, _draw_tree] if is_walk else [_draw_tree]
     if sum(not sent.is_answer for sent in forward) > MAX_MESSAGES or not any(
         draw(sheet) for draw in layouts
@@ -72,10 +72,10 @@ def draw_by_hop(sheet: Sheet, names: Sequence[str]) -> None:
         _draw_bars(sheet)
     reached = _reached(forward)
     idle = sorted(name for name in names if name not in reached)
-    _draw_idle(sheet, idle, story.others - len(reached - {story.origin}))
+    _draw_idle(sheet, idle, summary.others - len(reached - {summary.origin}))
 
 
-def _reached(forward: Sequence[StoryMessage]) -> set[str]:
+def _reached(forward: Sequence[CallMessage]) -> set[str]:
     senders = {message.source for message in forward}
     return senders | {message.target for message in forward if message.is_first}
 
@@ -84,8 +84,8 @@ def _draw_idle(sheet: Sheet, names: Sequence[str], count: int) -> None:
     if count <= 0:
         return
     y = HEIGHT - 14
-    fate = "not seen reached" if sheet.story.is_lower_bound else "not reached"
-    if not sheet.story.is_complete:
+    fate = "not seen reached" if sheet.summary.is_lower_bound else "not reached"
+    if not sheet.summary.is_complete:
         fate = "not reached so far"
     label = f"{count:,} {fate}"
     sheet.ground.append(heading(MARGIN, y, label))
@@ -106,7 +106,7 @@ def _draw_idle(sheet: Sheet, names: Sequence[str], count: int) -> None:
 def _draw_tree(sheet: Sheet) -> bool:
     """Draw each node below the one that reached it first; return whether that fits."""
     top, depth = _grow_tree(sheet)
-    answers = [message for message in sheet.story.forward if message.is_answer]
+    answers = [message for message in sheet.summary.forward if message.is_answer]
     if answers:  # their receivers get the last row
         depth = max(depth + 1, *(answer.hop for answer in answers))
     if depth > MAX_TREE_HOPS:
@@ -141,15 +141,15 @@ def _draw_tree(sheet: Sheet) -> bool:
 
 def _draw_answers(
     sheet: Sheet,
-    answers: Sequence[StoryMessage],
+    answers: Sequence[CallMessage],
     branches: Sequence[_Branch],
     left: float,
     y: float,
 ) -> None:
     """Draw the owners of the claimed addresses in a row, linked to each sender."""
     senders = {branch.name: branch for branch in branches}
-    by_link: dict[tuple[str, str], StoryMessage] = {}
-    by_target: dict[str, StoryMessage] = {}
+    by_link: dict[tuple[str, str], CallMessage] = {}
+    by_target: dict[str, CallMessage] = {}
     for answer in sorted(answers, key=lambda answer: answer.role == "lost"):
         by_link.setdefault((answer.source, answer.target), answer)
         by_target.setdefault(answer.target, answer)
@@ -159,7 +159,7 @@ def _draw_answers(
         x = left + (index + 0.5) * pitch
         spots[name] = Spot(name, answer, x, y, min(MAX_RADIUS, 0.4 * pitch))
         sheet.node(spots[name], room=pitch / 2 - spots[name].radius)
-    widths = _answer_widths(sheet.story)
+    widths = _answer_widths(sheet.summary)
     for (source, target), answer in by_link.items():
         if sender := senders.get(source):
             ends = sender, spots[target]
@@ -167,11 +167,11 @@ def _draw_answers(
             sheet.link(answer, ends, _fork_curve(*ends), width, has_tip=False)
 
 
-def _answer_widths(story: Story) -> dict[tuple[str, str], float]:
+def _answer_widths(summary: CallSummary) -> dict[tuple[str, str], float]:
     """Return each link's width by its bytes, beside the attacker's average link."""
     sent = Counter[str]()
     arrived = Counter[tuple[str, str]]()
-    for message in story.messages:
+    for message in summary.messages:
         if message.claimed:
             sent[message.target] += message.wire_bytes
         elif message.is_answer:
@@ -188,7 +188,7 @@ def _grow_tree(sheet: Sheet) -> tuple[_Branch, int]:
     nodes: dict[str, _Branch] = {}
     piles: dict[tuple[str, int], _Branch] = {}
     depth = 1
-    for message in _in_tree(sheet.story.forward):
+    for message in _in_tree(sheet.summary.forward):
         if message.source not in nodes:
             nodes[message.source] = _Branch(message.source)
             top.children.append(nodes[message.source])
@@ -208,7 +208,7 @@ def _grow_tree(sheet: Sheet) -> tuple[_Branch, int]:
     return top, depth
 
 
-def _in_tree(forward: Sequence[StoryMessage]) -> list[StoryMessage]:
+def _in_tree(forward: Sequence[CallMessage]) -> list[CallMessage]:
     """Leave out the answers to an attack, unless the route goes on from them."""
     senders = {message.source for message in forward}
     return [
@@ -277,8 +277,8 @@ def _middle(row: Sequence[HopSummary]) -> float:
 
 def _row_labels(sheet: Sheet, top: float, step: float) -> tuple[list[str], float]:
     """Return the counts of each hop, and the x at which the free room begins."""
-    story = sheet.story
-    forward = story.forward
+    summary = sheet.summary
+    forward = summary.forward
     reached = _reached(forward)
     pending = Counter(
         (copy.hop, "held back" if copy.held_by else "in flight")
@@ -287,14 +287,14 @@ def _row_labels(sheet: Sheet, top: float, step: float) -> tuple[list[str], float
     )
     labels = []
     right = 0.0
-    for row in _rows(story.by_hop):
+    for row in _rows(summary.by_hop):
         title = f"{sheet.row_title} {row[0].hop}"
         if len(row) > 1:
             title = f"{sheet.row_title}s {row[0].hop}-{row[-1].hop}"
         counts = _counts(row, pending)
         x: float = MARGIN
         y = top + _middle(row) * step
-        if len(story.by_hop) <= MAX_TALL_ROWS:
+        if len(summary.by_hop) <= MAX_TALL_ROWS:
             labels.append(heading(x, y - 7, title))
             y += 7
         else:
@@ -319,15 +319,15 @@ def _counts(row: Sequence[HopSummary], pending: Counter[tuple[int, str]]) -> str
 
 
 def _draw_bars(sheet: Sheet) -> None:
-    story = sheet.story
-    rows = _rows(story.by_hop)
-    step = (BOTTOM - TOP) / (story.by_hop[-1].hop + 0.5)
+    summary = sheet.summary
+    rows = _rows(summary.by_hop)
+    step = (BOTTOM - TOP) / (summary.by_hop[-1].hop + 0.5)
     labels, left = _row_labels(sheet, TOP, step)
     remark = "Too many messages to draw each: a bar shows those of a hop."
     sheet.ground += [*labels, note(sheet.width - MARGIN, 12, remark, anchor="end")]
     longest = max(sum(hop.messages for hop in row) for row in rows)
     height = min(26, 0.7 * step * len(rows[0]))
-    forward = story.forward
+    forward = summary.forward
     for row in rows:
         sent = [copy for copy in forward if row[0].hop <= copy.hop <= row[-1].hop]
         x = left
@@ -344,7 +344,7 @@ def _draw_bars(sheet: Sheet) -> None:
 
 def _draw_winding(sheet: Sheet) -> bool:
     """Draw a single long walk as one path that winds down; return whether it is one."""
-    forward = sheet.story.forward
+    forward = sheet.summary.forward
     left = 66
     width = sheet.width - left - MARGIN
     height = BOTTOM - TOP
@@ -363,7 +363,7 @@ def _draw_winding(sheet: Sheet) -> bool:
         place = columns - 1 - column if row % 2 else column
         x = left + (place + 0.5) * step
         y = TOP + (row + 0.5) * lane
-        name = message.target if message else sheet.story.origin
+        name = message.target if message else sheet.summary.origin
         spots.append(Spot(name, message, x, y, radius))
         if place == 0 and row % ceil(14 / lane) == 0:
             sheet.ground.append(note(MARGIN, y, f"hop {hop}", anchor="start"))
@@ -389,7 +389,7 @@ def _draw_winding(sheet: Sheet) -> bool:
 
 def _draw_lanes(sheet: Sheet) -> bool:
     """Draw a lane for each walker; return whether they fit."""
-    forward = sheet.story.forward
+    forward = sheet.summary.forward
     starts = [message.number for message in forward if not message.parent]
     depth = max(message.hop for message in forward)
     if len(starts) > MAX_LANES or depth > MAX_LANE_HOPS:
@@ -399,7 +399,7 @@ def _draw_lanes(sheet: Sheet) -> bool:
     step = min(200, (sheet.width - left - 44) / depth)
     lane = (BOTTOM - top) / len(starts)
     radius = min(MAX_RADIUS + 2, 0.37 * step, 0.44 * lane)
-    spots = {0: Spot(sheet.story.origin, None, 34, (top + BOTTOM) / 2, MAX_RADIUS)}
+    spots = {0: Spot(sheet.summary.origin, None, 34, (top + BOTTOM) / 2, MAX_RADIUS)}
     for message in forward:
         before = spots[message.parent]
         x = left + message.hop * step

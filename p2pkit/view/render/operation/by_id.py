@@ -9,8 +9,8 @@ from dataclasses import dataclass, field
 from itertools import pairwise
 from math import cos, dist, sin, tau
 
+from p2pkit.calls.summary import CallMessage, CallSummary
 from p2pkit.observe.frames import HUES
-from p2pkit.scenes.story import Story, StoryMessage
 from p2pkit.view.model.layout import Position, spread_on_circle
 from p2pkit.view.render.operation.sheet import (
     HEIGHT,
@@ -45,26 +45,26 @@ TREE_NOTE = "The tree of ids. Gray boxes count nodes not asked."
 FATES = {"lost": ", lost", "wasted": ", unneeded"}
 
 
-def _requests(story: Story) -> list[StoryMessage]:
+def _requests(summary: CallSummary) -> list[CallMessage]:
     """Return the first answered and the first lost request between two nodes."""
-    chosen: dict[tuple[str, str, bool], StoryMessage] = {}
-    for message in sorted(story.forward, key=lambda message: not message.leads):
+    chosen: dict[tuple[str, str, bool], CallMessage] = {}
+    for message in sorted(summary.forward, key=lambda message: not message.leads):
         link = message.source, message.target, message.role == "lost"
         chosen.setdefault(link, message)
     return sorted(chosen.values(), key=lambda message: message.number)
 
 
-def _spots(story: Story) -> dict[str, Spot]:
-    spots = {story.origin: Spot(story.origin)}
-    for message in sorted(story.forward, key=lambda message: not message.is_first):
+def _spots(summary: CallSummary) -> dict[str, Spot]:
+    spots = {summary.origin: Spot(summary.origin)}
+    for message in sorted(summary.forward, key=lambda message: not message.is_first):
         spots.setdefault(message.target, Spot(message.target, message))
-    for message in story.forward:
+    for message in summary.forward:
         spots.setdefault(message.source, Spot(message.source))
     return spots
 
 
 def _draw_request(
-    sheet: Sheet, message: StoryMessage, ends: tuple[Spot, Spot], curve: Curve
+    sheet: Sheet, message: CallMessage, ends: tuple[Spot, Spot], curve: Curve
 ) -> None:
     """Draw an arrow with the number of its hop, or with a cross if it was lost."""
     sheet.link(message, ends, curve, 1.8)
@@ -103,7 +103,7 @@ def _ring_shape(sheet: Sheet) -> tuple[Position, Position]:
 
 def draw_ring(sheet: Sheet, ids: Mapping[str, float], key: float) -> None:
     """Draw the nodes clockwise by id, moved apart so that none hides another."""
-    spots = _spots(sheet.story)
+    spots = _spots(sheet.summary)
     shown = ids if len(ids) <= MAX_RING_NODES else {name: ids[name] for name in spots}
     center, radii = _ring_shape(sheet)
     key_spot = Spot("", radius=7)
@@ -126,7 +126,7 @@ def draw_ring(sheet: Sheet, ids: Mapping[str, float], key: float) -> None:
         sheet.node(spot, "idle")
     for spot in spots.values():
         sheet.node(spot)
-    for message in _requests(sheet.story):
+    for message in _requests(sheet.summary):
         ends = spots[message.source], spots[message.target]
         start, end = ((spot.x, spot.y) for spot in ends)
         pull = 0.7 if message.role == "lost" else 0.55
@@ -150,8 +150,8 @@ def _draw_ring_ground(sheet: Sheet, key_at: Position) -> None:
 
 
 def _list_requests(sheet: Sheet) -> None:
-    repeats = defaultdict[str, list[StoryMessage]](list)
-    for message in sheet.story.forward:
+    repeats = defaultdict[str, list[CallMessage]](list)
+    for message in sheet.summary.forward:
         what = message.kind + FATES.get(message.role, "")
         repeats[f"{message.source} → {message.target}: {what}"].append(message)
     y = HEIGHT / 2 - 11 * min(len(repeats) - 1, MAX_LISTED)
@@ -201,7 +201,7 @@ def _unfold(tree: _Subtree, bits: Mapping[str, int], key: int, asked: set[str]) 
 
 def draw_id_tree(sheet: Sheet, ids: Mapping[str, float], key: float) -> None:
     """Draw the binary tree of the ids, with the untouched subtrees folded."""
-    spots = _spots(sheet.story)
+    spots = _spots(sheet.summary)
     bits = {name: int(share * 2**ID_BITS) for name, share in ids.items()}
     root = _Subtree(sorted(bits, key=bits.__getitem__), 0, is_nearest=True)
     _unfold(root, bits, int(key * 2**ID_BITS), set(spots))
@@ -220,7 +220,7 @@ def draw_id_tree(sheet: Sheet, ids: Mapping[str, float], key: float) -> None:
             spot.radius = radius
             sheet.node(spot)
     y = LEAVES_Y + radius + 3
-    for message in _requests(sheet.story):
+    for message in _requests(sheet.summary):
         source, target = spots[message.source], spots[message.target]
         low = y + 42 + 92 * abs(target.x - source.x) / sheet.width
         low += 8 if message.role == "lost" else 0
@@ -248,7 +248,7 @@ def _draw_branches(sheet: Sheet, root: _Subtree, pitch: float, bottom: float) ->
             color, width = (HUES["green"], 3) if half.is_nearest else (MUTED, 1)
             sheet.ground.append(stroke(way, color, width))
     # Shade the smallest subtree around the key that has the first finder.
-    finders = set(sheet.story.finders[:1])
+    finders = set(sheet.summary.finders[:1])
     around = (tree for tree in root.walk() if tree.is_nearest and tree.halves)
     nearest = next((tree for tree in around if finders <= set(tree.names)), root)
     label = "the thick branch leads to the key"

@@ -3,12 +3,12 @@
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, NamedTuple
 
+from p2pkit.calls.attack import attack_of
+from p2pkit.calls.summary import CallSummary
 from p2pkit.core import short
 from p2pkit.observe.frames import Scene
 from p2pkit.observe.paths import Hop
 from p2pkit.protocols.wording import counted
-from p2pkit.scenes.attack import attack_of
-from p2pkit.scenes.story import Story
 from p2pkit.view.model.layout import id_bits, id_fraction
 from p2pkit.view.model.picture import PART_COLORS
 from p2pkit.view.render.operation.by_hop import draw_by_hop
@@ -93,61 +93,61 @@ def image(content: str, height: int, label: str, width: int = WIDTH) -> str:
 
 
 def draw_figure(
-    story: Story,
+    summary: CallSummary,
     graph: Any,
     hints: Iterable[str | None],
     layout: str | None,
     scene: Scene,
 ) -> Figure:
-    """Draw a story among a graph's nodes, to stand beside a scene in a `layout`.
+    """Draw a summary among a graph's nodes, to stand beside a scene in a `layout`.
 
     `hints` are the protocol's layout and the kinds of its edges, see `ID_SPACES`.
     """
-    bar = _cost_bar(story)
-    if not story.forward:
-        return Figure(story.sentence, "", "", bar, is_ring=False, is_beside=False)
+    bar = _cost_bar(summary)
+    if not summary.forward:
+        return Figure(summary.sentence, "", "", bar, is_ring=False, is_beside=False)
     bits = id_bits(graph)
     ids = {name: id_fraction(graph, name, bits) for name in graph}
-    space = _id_space(story, ids, hints)
+    space = _id_space(summary, ids, hints)
     routes = []
     for width in BESIDE_WIDTH, WIDTH:
-        sheet = Sheet(story, width)
+        sheet = Sheet(summary, width)
         _draw_route(sheet, ids, bits, _alive(graph), space)
         routes.append(arrow_tips() + sheet.svg())
     is_ring = space is draw_ring and layout in RING_LAYOUTS
     has_panels = bool(scene.holdings or scene.blocks)
     route, wide_route = routes
     is_beside = not (is_ring or has_panels)
-    return Figure(story.sentence, route, wide_route, bar, is_ring, is_beside)
+    return Figure(summary.sentence, route, wide_route, bar, is_ring, is_beside)
 
 
 def narrow_route(
-    story: Story,
+    summary: CallSummary,
     ids: Mapping[str, int],
     bits: int,
     alive: Iterable[str],
     hints: Iterable[str | None],
 ) -> str:
     """Return only the route, as an image that fits a phone or half of a cell."""
-    sheet = Sheet(story, NARROW_WIDTH)
+    sheet = Sheet(summary, NARROW_WIDTH)
     fractions = {name: node_id / 2**bits for name, node_id in ids.items()}
-    _draw_route(sheet, fractions, bits, alive, _id_space(story, fractions, hints))
+    _draw_route(sheet, fractions, bits, alive, _id_space(summary, fractions, hints))
     content = box(0, 0, NARROW_WIDTH, HEIGHT, PAPER) + arrow_tips() + sheet.svg()
-    return image(content, HEIGHT, story.sentence, NARROW_WIDTH)
+    return image(content, HEIGHT, summary.sentence, NARROW_WIDTH)
 
 
-def _involved(story: Story) -> set[str]:
-    names = {name for sent in story.forward for name in (sent.source, sent.target)}
-    return names | {story.origin}
+def _involved(summary: CallSummary) -> set[str]:
+    names = {name for sent in summary.forward for name in (sent.source, sent.target)}
+    return names | {summary.origin}
 
 
 def _id_space(
-    story: Story, ids: Mapping[str, float], hints: Iterable[str | None]
+    summary: CallSummary, ids: Mapping[str, float], hints: Iterable[str | None]
 ) -> DrawSpace | None:
     """Return how to draw a lookup among the ids; None to draw by hop."""
-    if story.shape != "lookup" or story.key is None:
+    if summary.shape != "lookup" or summary.key is None:
         return None
-    involved = _involved(story)
+    involved = _involved(summary)
     if len(involved) > MAX_ASKED or not involved <= ids.keys():
         return None
     return next((ID_SPACES[hint] for hint in hints if hint in ID_SPACES), None)
@@ -163,8 +163,8 @@ def _draw_route(
     if space is None:
         draw_by_hop(sheet, [str(name) for name in alive])
         return
-    key = sheet.story.key or 0
-    shown = {name: ids[name] for name in sorted({*alive, *_involved(sheet.story)})}
+    key = sheet.summary.key or 0
+    shown = {name: ids[name] for name in sorted({*alive, *_involved(sheet.summary)})}
     space(sheet, shown, key / 2**bits)
     label = f"key {short(key, bits)}"
     sheet.ground.append(note(sheet.width - 14, HEIGHT - 9, label, 11, "end"))
@@ -187,21 +187,23 @@ def is_styled(settings: Mapping[str, Any]) -> bool:
     return settings["color_by"] != "state" or choices != (None, None)
 
 
-def _cost_bar(story: Story) -> str:
+def _cost_bar(summary: CallSummary) -> str:
     """Return the bytes by part; only the notes if they are not known."""
-    cost = story.cost
-    if not cost.parts or not story.messages:
-        return "".join(note(14, 12, words, anchor="start") for words in story.notes[:1])
-    total = _qualified(story, counted(cost.wire_bytes, "byte"))
+    cost = summary.cost
+    if not cost.parts or not summary.messages:
+        return "".join(
+            note(14, 12, words, anchor="start") for words in summary.notes[:1]
+        )
+    total = _qualified(summary, counted(cost.wire_bytes, "byte"))
     packets = f"{counted(cost.packets, 'packet')} on the wire"
-    if (dropped := len(story.messages) - cost.packets) > 0:
+    if (dropped := len(summary.messages) - cost.packets) > 0:
         packets += f", {dropped:,} dropped before"
     if cost.is_estimate:
         packets = "an estimate, without TCP's ACKs"
     elements = [heading(14, 13, total, 15), note(14, 33, packets, anchor="start")]
     x = key_x = left = 24 + max(text_width(total, 15), text_width(packets, 10.5))
     colors = PART_COLORS | ATTACK_COLORS
-    for part, size_bytes in _bar_parts(story).items():
+    for part, size_bytes in _bar_parts(summary).items():
         if not size_bytes:
             continue
         share = size_bytes / cost.wire_bytes
@@ -217,19 +219,19 @@ def _cost_bar(story: Story) -> str:
     return "".join(elements)
 
 
-def _bar_parts(story: Story) -> Mapping[str, int]:
+def _bar_parts(summary: CallSummary) -> Mapping[str, int]:
     """Return the parts of a cost; for an attack, of which none is useful, its ways."""
-    attack = attack_of([story])
+    attack = attack_of([summary])
     if attack is None:
-        return story.cost.parts
-    rest_bytes = story.cost.wire_bytes - attack.sent_bytes - attack.reflected_bytes
+        return summary.cost.parts
+    rest_bytes = summary.cost.wire_bytes - attack.sent_bytes - attack.reflected_bytes
     sizes = attack.sent_bytes, attack.reflected_bytes, max(rest_bytes, 0)
     return dict(zip(ATTACK_COLORS, sizes, strict=True))
 
 
-def _qualified(story: Story, amount: str) -> str:
-    if not story.is_complete:
+def _qualified(summary: CallSummary, amount: str) -> str:
+    if not summary.is_complete:
         return f"{amount} so far"
-    if story.is_lower_bound:
+    if summary.is_lower_bound:
         return f"at least {amount}"
-    return f"about {amount}" if story.cost.is_estimate else amount
+    return f"about {amount}" if summary.cost.is_estimate else amount

@@ -7,9 +7,9 @@ Each role has a shape or a dash pattern as well as a color.
 from dataclasses import dataclass
 from typing import Literal
 
+from p2pkit.calls.path_summary import FIRST_COPIES_ONLY, by_level
+from p2pkit.calls.summary import CallMessage, CallSummary, Role
 from p2pkit.observe.frames import HUES
-from p2pkit.scenes.path_story import FIRST_COPIES_ONLY, by_level
-from p2pkit.scenes.story import Role, Story, StoryMessage
 from p2pkit.view.model.layout import Position
 from p2pkit.view.model.picture import ROLE_COLORS
 from p2pkit.view.render.shapes import box, text
@@ -55,18 +55,22 @@ class Spot:
     """One appearance of a node, and the message that reached it there, if any."""
 
     name: str
-    message: StoryMessage | None = None
+    message: CallMessage | None = None
     x: float = 0.0
     y: float = 0.0
     radius: float = NAMED_RADIUS
 
 
 class Sheet:
-    """The SVG elements of one story, in layers."""
+    """The SVG elements of one summary, in layers."""
 
-    def __init__(self, story: Story, width: int = WIDTH) -> None:
-        self.story = by_level(story) if FIRST_COPIES_ONLY in story.notes else story
-        are_hops = self.story.by_hop == story.by_hop and not story.may_have_more_hops
+    def __init__(self, summary: CallSummary, width: int = WIDTH) -> None:
+        self.summary = (
+            by_level(summary) if FIRST_COPIES_ONLY in summary.notes else summary
+        )
+        are_hops = (
+            self.summary.by_hop == summary.by_hop and not summary.may_have_more_hops
+        )
         self.row_title = "hop" if are_hops else "level"
         self.width = width
         self.is_narrow = width < WIDTH  # it has no room for details
@@ -87,14 +91,14 @@ class Sheet:
         message = spot.message
         if message is None:
             return "caller"
-        if spot.name in self.story.finders and self._is_finding(message):
+        if spot.name in self.summary.finders and self._is_finding(message):
             return "result"
         return message.drawn_role
 
-    def _is_finding(self, message: StoryMessage) -> bool:
+    def _is_finding(self, message: CallMessage) -> bool:
         """Return whether a finder's result came of this visit; a walker makes many."""
-        if self.story.shape == "passed" and message.target == self.story.finders[0]:
-            leading = [sent for sent in self.story.messages if sent.leads]
+        if self.summary.shape == "passed" and message.target == self.summary.finders[0]:
+            leading = [sent for sent in self.summary.messages if sent.leads]
             if leading and leading[-1].target == message.target:
                 return message is leading[-1]
         return message.is_first
@@ -102,7 +106,7 @@ class Sheet:
     def is_prominent(self, spot: Spot) -> bool:
         """Return whether this is the caller or the first finder."""
         is_finder = self.look_of(spot) == "result"
-        return not spot.message or (is_finder and spot.name in self.story.finders[:1])
+        return not spot.message or (is_finder and spot.name in self.summary.finders[:1])
 
     def node(self, spot: Spot, look: Look | None = None, room: float = 0.0) -> None:
         """Draw a node, named inside, or else in the free `room` to its right."""
@@ -149,7 +153,7 @@ class Sheet:
 
     def link(
         self,
-        message: StoryMessage,
+        message: CallMessage,
         ends: tuple[Spot, Spot],
         curve: Curve,
         width: float = 1.6,
@@ -168,7 +172,7 @@ class Sheet:
             f"{band}{stroke(way, ROLE_COLORS[message.drawn_role], width, style)}</g>"
         )
 
-    def mark(self, message: StoryMessage, shape: str) -> None:
+    def mark(self, message: CallMessage, shape: str) -> None:
         """Draw a shape that stands for a message."""
         role = f'data-role="{message.drawn_role}"'
         self._marks.append(f"<g {role} {_timing(message)}>{shape}</g>")
@@ -177,7 +181,7 @@ class Sheet:
         return self._numbers.setdefault(spot, len(self._numbers))
 
 
-def _timing(message: StoryMessage | None) -> str:
+def _timing(message: CallMessage | None) -> str:
     if message is None:
         return 'data-hop="0"'
     return f'data-hop="{message.hop}" data-step="{message.number}"'

@@ -1,6 +1,6 @@
 // A message as its packet: one bar of layers, the bytes, and the fields, which mark their bytes.
 //
-// Python gives the layers' sizes and the headers' bytes (`scenes/packets.py`).
+// Python gives the layers' sizes and the headers' bytes (`calls/packets.py`).
 
 import { button, make } from "./dom.js";
 

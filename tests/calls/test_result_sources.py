@@ -1,0 +1,210 @@
+"""The node that a sentence names as the source of a result."""
+
+from collections import Counter
+
+import pytest
+
+from p2pkit.core import MsgpackCodec
+from tests.calls.searches import (
+    KINDS,
+    Answer,
+    AtOnce,
+    Collecting,
+    Copying,
+    CopyingOnPath,
+    Detour,
+    Flood,
+    Gateway,
+    Handing,
+    InTurn,
+    Miss,
+    Nearby,
+    NearbyInTurn,
+    Notifying,
+    Query,
+    ReadingReplica,
+    ReversePath,
+    SlowHolder,
+    TwoWalkers,
+    Walk,
+    judge,
+    judge_route,
+    undeclared,
+)
+from tests.calls.summaries import final_report, watched
+
+FORK = [(0, 1), (1, 2), (1, 3), (3, 4)]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("count", [100, pytest.param(500, marks=pytest.mark.thorough)])
+def test_no_source_is_wrong_and_most_searches_have_one(count):
+    verdicts = Counter(map(judge, range(count)))
+
+    assert verdicts.keys() <= {"right", "no source"}
+    assert verdicts["right"] >= 0.85 * count
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("count", [40, pytest.param(500, marks=pytest.mark.thorough)])
+def test_no_route_is_wrong_if_a_search_declares_no_useful_messages(count):
+    kinds = [undeclared(kind) for kind in (*KINDS, Nearby)]
+
+    verdicts = Counter(judge(seed, kinds) for seed in range(count))
+
+    assert verdicts.keys() == {"no source", "route only"}
+    assert verdicts["route only"] >= 0.05 * count  # about a tenth, which ask in turn
+
+
+COUNTS = [
+    pytest.param(12, marks=pytest.mark.slow),
+    pytest.param(200, marks=pytest.mark.thorough),
+]
+
+
+@pytest.mark.parametrize("count", [2, *COUNTS])
+@pytest.mark.parametrize(
+    "kind", [Flood, ReversePath, SlowHolder, Walk, TwoWalkers, Gateway]
+)
+def test_a_search_that_only_holders_answer_has_its_route(kind, count):
+    verdicts = Counter(judge_route(seed, kind) for seed in range(count))
+
+    assert verdicts["wrong"] == 0
+    # Rarely, a second holder's hit reaches a node on the route no later than the hit
+    # that ends the call. That node may have combined them, so no route is drawn.
+    assert verdicts["right"] >= 0.99 * count
+
+
+@pytest.mark.parametrize("count", COUNTS)
+def test_no_route_follows_a_hit_that_returns_by_another_way(count):
+    verdicts = Counter(judge_route(seed, Detour) for seed in range(count))
+
+    assert verdicts["wrong"] == 0
+
+
+@pytest.mark.parametrize("count", [4, *COUNTS])
+@pytest.mark.parametrize(
+    "kind", [Copying, CopyingOnPath, Notifying, ReadingReplica, Handing]
+)
+def test_no_route_runs_past_a_holder_that_asks_a_neighbor(kind, count):
+    verdicts = Counter(judge_route(seed, kind) for seed in range(count))
+
+    assert verdicts["wrong"] == 0
+
+
+@pytest.mark.parametrize(
+    ("result", "has_route"), [(None, False), ([], False), (False, False), (1, True)]
+)
+def test_an_empty_result_hides_the_route_of_the_first_answer(result, has_route):
+    with watched(Miss, 30) as cluster:
+        cluster[0].search(result)
+        summary = final_report(cluster).summary
+
+    assert any(message.leads for message in summary.messages) == has_route
+
+
+@pytest.mark.parametrize("count", COUNTS)
+def test_no_route_ends_at_a_relay_that_answers_at_its_deadline(count):
+    verdicts = Counter(judge_route(seed, Collecting) for seed in range(count))
+
+    assert verdicts.keys() == {"right", "none"}  # right if the holder is a neighbor
+
+
+@pytest.mark.parametrize(
+    ("kind", "topology", "route"),
+    [
+        (AtOnce, FORK, []),
+        (InTurn, [(0, 1), (1, 3), (1, 4), (4, 2)], []),
+        (Nearby, [(0, 1), (0, 2), (0, 3), (0, 4)], []),
+        (Nearby, [(0, 2), (2, 1), (2, 3), (2, 4)], ["n02"]),
+        (NearbyInTurn, [(0, 1), (0, 2), (2, 3), (2, 4)], ["n01", "n02"]),
+        (AtOnce, [(0, 1), (1, 2), (2, 3), (3, 4)], ["n01", "n02"]),
+    ],
+)
+def test_an_undeclared_result_has_a_route_only_if_it_is_known(kind, topology, route):
+    with watched(undeclared(kind), 5, topology=topology) as cluster:
+        cluster[2].share("n02")
+        assert cluster[0].search()
+        summary = final_report(cluster).summary
+
+    assert [message.target for message in summary.messages if message.leads] == route
+
+
+@pytest.mark.parametrize(
+    ("holders", "route"), [(["n02"], ["n01", "n02"]), (["n02", "n04"], [])]
+)
+def test_a_result_is_followed_unless_a_relay_combined_several(holders, route):
+    with watched(AtOnce, 5, topology=FORK) as cluster:
+        for name in holders:
+            cluster[name].share(name)
+        cluster[0].search()
+        summary = final_report(cluster).summary
+
+    assert summary.finders == route[-1:]
+    assert [message.target for message in summary.messages if message.leads] == route
+
+
+class Overriding(AtOnce):
+    """A holder asks its neighbors, but prefers its own hit."""
+
+    async def _hit(self, sender, hops):
+        await self._forward(sender, hops + 1)
+        return Answer([(self.holder, hops)])
+
+
+class AgingAnswer(Answer, frozen=True):
+    ttl: int
+
+
+class Rewriting(AtOnce):
+    """Each relay rewrites a field that the call does not return."""
+
+    codec = MsgpackCodec(Query, Answer, AgingAnswer)
+
+    def _hit(self, sender, hops):
+        return AgingAnswer([(self.holder, hops)], ttl=64)
+
+    async def _forward(self, sender, hops):
+        answer = await super()._forward(sender, hops)
+        return AgingAnswer(answer.hits, ttl=63)
+
+
+class Newer(AtOnce):
+    """A relay has the next version of each hit."""
+
+    async def _forward(self, sender, hops):
+        answer = await super()._forward(sender, hops)
+        return Answer([(name, version + 1) for name, version in answer.hits])
+
+
+@pytest.mark.parametrize(
+    ("kind", "holders", "finders"),
+    [
+        (Overriding, ["n01", "n02"], []),
+        (Overriding, ["n01", "n04"], []),
+        (Newer, ["n02"], []),
+        (Rewriting, ["n02"], ["n02"]),
+    ],
+)
+def test_a_result_is_followed_only_if_the_relay_kept_it(kind, holders, finders):
+    with watched(kind, 5, topology=FORK) as cluster:
+        for name in holders:
+            cluster[name].share(name)
+        cluster[0].search()
+
+        assert final_report(cluster).summary.finders == finders
+
+
+class Counting(Newer):
+    """The hops are counted on the way back."""
+
+    def _hit(self, sender, hops):
+        return Answer([(self.holder, 0)])
+
+
+def test_a_result_that_returns_along_one_route_may_count_its_hops():
+    with watched(Counting, 4, topology=[(0, 1), (1, 2), (2, 3)]) as cluster:
+        cluster[3].share("n03")
+        cluster[0].search()
+
+        assert final_report(cluster).summary.finders == ["n03"]
