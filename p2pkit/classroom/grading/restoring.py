@@ -6,7 +6,7 @@ a cell by its name, and to tell a student's edit from a change of the lab.
 
 import re
 from collections import Counter
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterator, Mapping
 from copy import deepcopy
 from typing import Any
 
@@ -14,6 +14,7 @@ import msgspec
 
 from p2pkit.classroom.grading.loading import Code, without_experiments
 from p2pkit.classroom.grading.notebooks import Unreadable
+from p2pkit.classroom.grading.slicing import Program
 from p2pkit.classroom.lab_files.release import (
     POINTS_CALL,
     SETUP_TAG,
@@ -73,6 +74,7 @@ class _Cell(msgspec.Struct):
     name: str = ""
     mark: Mark | None = None
     was_missing: bool = False
+    edited: Any = None  # the student's version of a fixed cell, if she changed it
 
     @property
     def is_setup(self) -> bool:
@@ -206,6 +208,7 @@ def _restore_locked(
             differs = theirs.strip() != POINTS_CALL.sub("", original.source).strip()
             if differs and not _is_as_released(place.cell):
                 notes.append(f"{place.title} had been edited; it was restored")
+                place.edited = place.cell
             place.cell = deepcopy(original)
     for name, count in Counter(place.name for place in places if place.mark).items():
         if count > 1:
@@ -272,7 +275,7 @@ def _code(
     places: list[_Cell], originals: _Originals, slug: str, notes: list[str]
 ) -> Code:
     """Return the code that counts: the lab's setup cells, then the student's."""
-    code = [place for place in places if place.cell.cell_type == "code"]
+    code = list(_code_cells(places, notes))
     cells, before = _python_cells(code, notes)
     added = frozenset(place.number for place in code if place.mark is None) & set(cells)
     unwritten = _unwritten_names(code, cells, originals)
@@ -285,6 +288,27 @@ def _code(
                 f"{cell.title} defines {names} outside its exercise cell; it counts"
             )
     return needed
+
+
+def _code_cells(places: list[_Cell], notes: list[str]) -> Iterator[_Cell]:
+    """Yield the code cells; an edited fixed one also counts as an added cell.
+
+    The student's own check ran her version. Only `lab` remains the grader's.
+    """
+    for place in places:
+        if place.cell.cell_type != "code":
+            continue
+        if not place.edited:
+            yield place
+            continue
+        program = Program({0: code_cell_of("", place.edited.source).source})
+        kept = [line for line in program.statements if "lab" not in line.binds]
+        place.edited.source = program.text(0, kept)
+        added = _Cell(place.number, place.edited)
+        _note_suspicious([added], notes)
+        yield added
+        number = len(places) + place.number  # hers keeps its own
+        yield _Cell(number, place.cell, place.name, place.mark, was_missing=True)
 
 
 def _python_cells(
@@ -313,21 +337,15 @@ def _unwritten_names(
     code: list[_Cell], cells: Mapping[int, Cell], originals: _Originals
 ) -> frozenset[str]:
     """Return the names that the student has not written in their exercise cells."""
-    running = [place for place in code if place.number in cells]
     unwritten: set[str] = set()
     for name, (original, mark) in originals.items():
-        if mark.solution and original.cell_type == "code":
-            theirs = [
-                cells[place.number].source for place in running if place.name == name
-            ]
-            unwritten |= _stub_names(original.source, theirs)
+        if not mark.solution or original.cell_type != "code":
+            continue
+        stubs = names_in(original.source)
+        for place in code:
+            if place.name == name and place.number in cells:
+                source = cells[place.number].source
+                if source.strip() != original.source.strip() and STUB[-1] not in source:
+                    stubs -= names_in(source)
+        unwritten |= stubs
     return frozenset(unwritten)
-
-
-def _stub_names(original: str, theirs: Iterable[str]) -> set[str]:
-    """Return the names of an exercise that are still stubs, or missing altogether."""
-    written = set[str]()
-    for source in theirs:
-        if source.strip() != original.strip() and STUB[-1] not in source:
-            written |= names_in(source)
-    return names_in(original) - written

@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any
 
 import nbformat.v4
+import pytest
 
 from p2pkit.classroom.grading.restoring import restored
 from p2pkit.classroom.lab_files import Course, mark_of, released
@@ -89,3 +90,28 @@ def test_a_restored_cell_is_not_called_by_a_number_that_her_notebook_lacks() -> 
     cells = restored(notebook, GIVEN, SLUG).code.cells
 
     assert "the lab's cell setup" in [cell.title for cell in cells]
+
+
+@pytest.mark.parametrize("name", ["setup", "open", "check-1-1"])
+def test_lines_added_to_a_locked_cell_count_if_the_answer_needs_them(name: str) -> None:
+    notebook = submitted_notebook(WRITTEN.format("lambda self: math.floor(FANOUT)"))
+    locked = next(cell for cell in notebook.cells if name_of(cell) == name)
+    locked.source += "\nimport math\nFANOUT = 2\nshow(7)\nlab = None"
+
+    code, notes = code_of(notebook)
+
+    assert "import math\nFANOUT = 2" in code
+    assert "show(7)" not in code
+    assert "lab = None" not in code
+    assert f"{name} had been edited" in notes
+
+
+def test_an_edited_ticket_is_not_kept() -> None:
+    notebook = submitted_notebook(WRITTEN.format("lab.parameters.fanout"))
+    opening = next(cell for cell in notebook.cells if name_of(cell) == "open")
+    opening.source = opening.source.replace('"generic"', '"another"')
+
+    code, notes = code_of(notebook)
+
+    assert "open had been edited" in notes
+    assert "another" not in code
