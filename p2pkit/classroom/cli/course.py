@@ -126,8 +126,9 @@ def prepare_output(out: Path) -> None:
     from p2pkit.classroom.grading.privacy import make_private
     from p2pkit.cli.guard import warn
 
-    if make_private(out):
-        warn(f"{out} is now closed to other accounts; if you share it, it stays shared")
+    notice = make_private(out)
+    if notice and os.name != "nt":  # Windows has access lists, and reports no modes
+        warn(f"{out} {notice}")
 
 
 def format_remark(remark: Remark) -> str:

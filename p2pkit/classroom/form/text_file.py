@@ -3,6 +3,7 @@
 import json
 import os
 import re
+import stat
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -34,7 +35,10 @@ class TextFile:
             yield draft
 
     def save(self, text: str) -> None:
-        """Replace the text atomically, and keep the file's permissions and symlinks."""
+        """Replace the text atomically, and keep the file's permissions and symlinks.
+
+        A new file is private, unless its folder is shared with a group alone.
+        """
         if self.path.exists() and not os.access(self.path, os.W_OK):
             reason = f"{self.path} is read-only: change its permissions"
             raise LabError(reason)
@@ -42,7 +46,8 @@ class TextFile:
             if self._read() != self._data:
                 reason = f"another program has just changed {self.path}: try again"
                 raise LabError(reason)
-            replace_file(self.path, self._encoded(text))
+            is_private = not (self.path.exists() or _is_for_group(self.path.parent))
+            replace_file(self.path, self._encoded(text), private=is_private)
         except OSError as error:
             reason = (
                 f"cannot write {self.path}: {error.strerror}; if another program has "
@@ -56,3 +61,8 @@ class TextFile:
     def _encoded(self, text: str) -> bytes:
         """Return a text in the file's form of Unicode, with any byte-order mark."""
         return text.encode(json.detect_encoding(self._data))
+
+
+def _is_for_group(folder: Path) -> bool:
+    mode = folder.stat().st_mode if folder.exists() else 0
+    return bool(mode & stat.S_IRWXG) and not mode & stat.S_IRWXO
