@@ -7,6 +7,7 @@ from typing import Any
 
 from p2pkit.classroom.grading import notebooks
 from p2pkit.classroom.grading.downloads import Remark
+from p2pkit.classroom.grading.feedback import page_html
 from p2pkit.classroom.grading.notebooks import Submission, Unreadable
 from p2pkit.classroom.grading.restoring import restored
 from p2pkit.classroom.lab_files.similarity import Pair, shared_lines, similar
@@ -15,11 +16,10 @@ MAX_SHOWN = 100
 """Maximum number of pairs shown side by side; the table lists all."""
 
 STYLE = """
-body { font: 16px/1.5 sans-serif; margin: 2em } p { max-width: 52em }
-table { border-collapse: collapse } td, th { border: 1px solid; padding: 2px 8px }
+body { max-width: none; margin: 2em } p { max-width: 52em }
 .pair { display: grid; grid-template-columns: 1fr 1fr; gap: 1em }
 .pair > div { min-width: 0 } mark { display: block; background: #fde725 }
-pre { font-size: 13px; white-space: pre-wrap; overflow-wrap: anywhere }
+pre { font-size: 13px }
 """
 
 
@@ -47,7 +47,8 @@ def compare(
     normal = {name: _normalized(text) for name, text in sources.items()}
     pairs = similar(normal, stub, least)
     pairs = [pair for pair in pairs if not teams[pair.one] & teams[pair.other]]
-    return pairs, "\n".join(_page(slug, pairs, normal, stub, sources))
+    body = _body(pairs, normal, stub, sources)
+    return pairs, page_html(f"Similarity in {slug}", body, STYLE)
 
 
 def _code(notebook: Any, handout: Any, slug: str) -> str:
@@ -64,16 +65,12 @@ def _normalized(source: str) -> str:
         return source
 
 
-def _page(
-    slug: str,
+def _body(
     pairs: Sequence[Pair],
     normal: Mapping[str, str],
     stub: str,
     sources: Mapping[str, str],
 ) -> Iterator[str]:
-    yield '<!DOCTYPE html><html lang="en"><head><meta charset="utf-8">'
-    yield f"<title>Similarity in {slug}</title><style>{STYLE}</style></head><body>"
-    yield f"<h1>Similarity in {slug}</h1>"
     yield (
         f"<p>Submissions compared: {len(sources)}. Similar pairs: {len(pairs)}. The "
         "share is the part of the shorter submission's own code that both contain, "
@@ -97,7 +94,6 @@ def _page(
             yield "<details><summary>All the code, as submitted</summary>"
             yield f"<pre>{escape(sources[name])}</pre></details></div>"
         yield "</div>"
-    yield "</body></html>\n"
 
 
 def _excerpt(source: str, shared: set[int]) -> Iterator[str]:
