@@ -16,7 +16,7 @@ import msgspec
 from p2pkit.classroom.experiments import data_frame
 from p2pkit.classroom.grading import notebooks, submissions
 from p2pkit.classroom.grading.gradebook import WRITTEN
-from p2pkit.classroom.grading.results import CheckResult, Result
+from p2pkit.classroom.grading.results import CheckResult, Result, decode_results
 from p2pkit.classroom.lab_files import Course, export, module_text
 from p2pkit.classroom.lab_files.verify import read_wrong
 from p2pkit.classroom.labs import find
@@ -32,7 +32,7 @@ def grades(path: str | Path) -> list[Result]:
     Raises `LabError` if there is no such file, or it is malformed.
     """
     try:
-        return msgspec.json.decode(Path(path).read_bytes(), type=list[Result])
+        return decode_results(Path(path).read_bytes())
     except FileNotFoundError:
         reason = f"there is no {path}: grade first, p2pkit grade SUBMISSIONS..."
     except msgspec.DecodeError as error:
@@ -164,11 +164,8 @@ def _failures(result: Result) -> list[tuple[str, str]]:
         verdicts = [case.verdict for case in check.cases]
         findings = [finding for verdict in verdicts for finding in verdict.findings]
         claims = [finding.claim for finding in findings if not finding.holds]
-        stopped = [
-            f"not examined: {verdict.stopped}"
-            for verdict in verdicts
-            if verdict.stopped
-        ]
+        reasons = filter(None, (verdict.stopped for verdict in verdicts))
+        stopped = [f"not examined: {reason}" for reason in reasons]
         whats = claims or stopped or [check.sentence]
         failures += [(check.id, what) for what in whats]
     return failures

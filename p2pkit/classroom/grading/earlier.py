@@ -10,7 +10,7 @@ from pathlib import Path
 import msgspec
 
 from p2pkit.classroom.grading.gradebook import Grade
-from p2pkit.classroom.grading.results import Result
+from p2pkit.classroom.grading.results import Result, decode_results
 from p2pkit.core import LabError
 from p2pkit.core._files import replace_file
 
@@ -42,7 +42,7 @@ class EarlierGrades:
         # The folder is new, or an earlier release kept only its latest grades.
         with suppress(FileNotFoundError, msgspec.MsgspecError):
             data = (out / "grades.json").read_bytes()
-            for result in msgspec.json.decode(data, type=list[Result]):
+            for result in decode_results(data):
                 if not result.refused:
                     self._given[_name(result)] = [_given(result)]
 

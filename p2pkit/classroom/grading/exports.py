@@ -8,7 +8,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 
 from p2pkit.classroom.grading.downloads import OUTGOING
-from p2pkit.classroom.grading.feedback import UNDER_REVIEW, summary
+from p2pkit.classroom.grading.feedback import summary
 from p2pkit.classroom.grading.gradebook import Grade
 from p2pkit.classroom.grading.platforms import COLUMNS
 from p2pkit.classroom.grading.register import full_name
@@ -35,6 +35,8 @@ CANVAS_TOTAL = re.compile(
 )
 """Canvas drops every column whose heading contains such words."""
 
+NUMBER = re.compile(r"\d+(?:[.,]\d+|['\u2019\s]\d{3}(?!\d))*")
+
 BLACKBOARD_NOTES = [
     "Grading Notes",
     "Notes Format",
@@ -42,6 +44,7 @@ BLACKBOARD_NOTES = [
     "Feedback Format",
 ]
 END_OF_LINE = "End-of-Line Indicator"
+PAGE_NAME = "{}_feedback.html"
 
 AUTOGRADER = """\
 #!/usr/bin/env python3
@@ -99,24 +102,30 @@ def import_table(
             f"{platform}, and use the gradebook as it is exported"
         )
         raise LabError(reason)
-    left_out = excused(grades, sheet, wanted)
-    rows = [(student, grade) for student, grade in rows if student.id not in left_out]
     table = _points_table(rows, sheet, heading, maximum)
     if platform == "Canvas":
         return _for_canvas(table, maximum or grades[0].result.points, slug, notes)
     if platform == "Brightspace":
-        return _for_brightspace(table)
+        return [[*table[0], END_OF_LINE], *([*row, "#"] for row in table[1:])]
     return _for_blackboard(table, rows)
 
 
 def excused(grades: Sequence[Grade], sheet: Roster, wanted: str) -> list[str]:
-    """Return the students who have ``EX`` in a lab's column of Canvas's gradebook."""
+    """Return the students from whom Canvas's gradebook expects no grade for a lab.
+
+    ``N/A`` means that it was not assigned to her, which her own work disproves.
+    """
     columns = _matching(grades, sheet, "Canvas", wanted) if sheet.is_canvas else []
     if len(columns) != 1:
         return []
     index = sheet.headings.index(columns[0][0])
-    cells = {student.id: student.row[index : index + 1] for student in sheet.students}
-    return [id_ for id_, cell in cells.items() if "".join(cell).upper() == "EX"]
+    has_work = {grade.result.student for grade in grades}
+    students = []
+    for student in sheet.students:
+        mark = "".join(student.row[index : index + 1]).upper()
+        if mark == "EX" or (mark == "N/A" and student.id not in has_work):
+            students.append(student.id)
+    return students
 
 
 def _graded_rows(grades: Sequence[Grade], sheet: Roster, notes: list[str]) -> _Rows:
@@ -140,11 +149,6 @@ def _points_table(
     for student, grade in rows:
         table.append([*people.cells(student.id), _scaled(grade, maximum)])
     return table
-
-
-def _for_brightspace(table: Table) -> Table:
-    headings, *rows = table
-    return [[*headings, END_OF_LINE], *([*row, "#"] for row in rows)]
 
 
 def _for_blackboard(table: Table, rows: _Rows) -> Table:
@@ -266,11 +270,8 @@ def _worksheet_row(
 def _unreadable_date(table: Table) -> str:
     """Return the first date of a grade that Moodle cannot read back, if any."""
     headings, *rows = table
-    dated = [
-        n
-        for n, heading in enumerate(headings)
-        if plain_word(heading) in MOODLE_MODIFIED
-    ]
+    words = map(plain_word, headings)
+    dated = [n for n, word in enumerate(words) if word in MOODLE_MODIFIED]
     dates = (row[column] for row in rows for column in dated)
     return next((date for date in dates if not ENGLISH_DATE.fullmatch(date)), "")
 
@@ -339,7 +340,7 @@ def _maximum(column: re.Match[str], sheet: Roster, platform: str) -> float | Non
 def _blackboard_maximum(column: re.Match[str]) -> float | None:
     """Return what full points are in a column's display, which follows its maximum."""
     maximum = _number(column["most"] or "")
-    display = re.split(r"\d", column["most"] or "")[-1].strip()
+    display = NUMBER.split(column["most"] or "", maxsplit=1)[-1].strip()
     if not maximum or display.casefold() in ("", "score"):
         return maximum
     if display.casefold() == "percentage":
@@ -353,7 +354,7 @@ def _blackboard_maximum(column: re.Match[str]) -> float | None:
 
 def _number(text: str) -> float | None:
     """Return the first number in a text; raises `LabError` if it has two readings."""
-    match = re.search(r"\d+([.,]\d+|['\u2019\s]\d{3}(?!\d))*", text)
+    match = NUMBER.search(text)
     if not match:
         return None
     digits = re.sub(r"[^\d.,]", "", match[0])
@@ -386,9 +387,7 @@ def feedback_zip(
     receive this way are named in `notes`.
     """
     slug = grades[0].result.lab
-    platforms = [
-        grade.entry.label.platform for grade in grades if grade.entry.label.platform
-    ]
+    platforms = list(filter(None, (grade.entry.label.platform for grade in grades)))
     platform = max(platforms, key=platforms.count, default="")
     if platform == "gradescope":
         return _autograder_zip(grades, notes)
@@ -404,7 +403,7 @@ def feedback_zip(
         if not path:
             left_out.append(student)
         elif platform == "canvas":
-            files[path] = _in_same_format(pages[student], _page_name(slug), path)
+            files[path] = _in_same_format(pages[student], PAGE_NAME.format(slug), path)
         else:
             files[path] = pages[student]
     if left_out:
@@ -416,15 +415,11 @@ def feedback_zip(
     return zipped(files, OUTGOING)
 
 
-def _page_name(slug: str) -> str:
-    return f"{slug}_feedback.html"
-
-
 def _feedback_path(grade: Grade, platform: str) -> str:
     """Return where a platform expects a student's page; empty if it cannot take it."""
     slug = grade.result.lab
     label = grade.entry.label
-    name = _page_name(slug)
+    name = PAGE_NAME.format(slug)
     if platform in ("", "blackboard"):
         return f"{grade.result.student}/{name}"
     if label.platform != platform or not grade.entry.is_own:
@@ -447,17 +442,15 @@ def _moodle_paths(grades: Sequence[Grade], sheet: Roster) -> dict[str, str]:
     """Return the path of each page, from its submission or else from the worksheet."""
     folders = {student.id: moodle_folder(sheet, student) for student in sheet.students}
     numbers = _participants(sheet)
-    submitted = {grade.entry.label.number for grade in grades if grade.entry.is_own} - {
-        ""
-    }
-    is_labs_sheet = not submitted.isdisjoint(numbers)
+    submitted = {grade.entry.label.number for grade in grades if grade.entry.is_own}
+    is_labs_sheet = not submitted.isdisjoint(numbers - {""})
     paths = {}
     for grade in grades:
         student = grade.result.student
         path = _feedback_path(grade, "moodle")
         is_other_assignment = is_labs_sheet and grade.entry.label.number not in numbers
         if folders.get(student) and (is_other_assignment or not path):
-            path = f"{folders[student]}/{_page_name(grade.result.lab)}"
+            path = f"{folders[student]}/{PAGE_NAME.format(grade.result.lab)}"
         paths[student] = path
     return paths
 
@@ -478,7 +471,8 @@ def _autograder_zip(grades: Sequence[Grade], notes: list[str]) -> bytes:
         if label.platform != "gradescope":
             left_out.append(result.student)
             continue
-        files.setdefault(f"results/{label.number}.json", _results(grade))
+        if label.number not in scores and not grade.doubts:
+            files[f"results/{label.number}.json"] = _results(grade)
         earned = None if result.refused else result.earned
         if scores.setdefault(label.number, earned) != earned:
             left_out.append(result.student)
@@ -568,5 +562,5 @@ def _results(grade: Grade) -> str:
         for check in result.checks
     ]
     score = 0 if result.refused else result.earned
-    text = UNDER_REVIEW if grade.doubts else "\n".join(summary(grade, checks=False))
+    text = "\n".join(summary(grade, checks=False))
     return json.dumps({"score": score, "output": text, "tests": tests}, indent=1)

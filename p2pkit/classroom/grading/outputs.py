@@ -6,8 +6,11 @@ they are rewritten repeatedly, but for no more than a small share of the time.
 
 import csv
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
+from contextlib import suppress
 from pathlib import Path
+
+from msgspec import structs
 
 from p2pkit.classroom.grading import exports, spreadsheets
 from p2pkit.classroom.grading.batch import Outcome
@@ -15,7 +18,7 @@ from p2pkit.classroom.grading.feedback import feedback_html, withheld_html
 from p2pkit.classroom.grading.folder import UNGRADED, GradesFolder
 from p2pkit.classroom.grading.gradebook import Grade
 from p2pkit.classroom.grading.report import Report
-from p2pkit.classroom.grading.results import encode_result
+from p2pkit.classroom.grading.results import encode_result, without_points
 from p2pkit.classroom.grading.review import review_html, review_json
 from p2pkit.classroom.labs.lab import in_order
 from p2pkit.core import LabError
@@ -40,6 +43,7 @@ class Outputs:
         self.path = folder.path
         self.roster = folder.register.roster
         self.removed: list[Path] = []  # outputs of earlier runs that no longer hold
+        self.unwritten: dict[Path, OSError] = {}  # outputs that could not be updated
         self.excused: set[tuple[str, str]] = set()  # students and labs
         self._pages: dict[tuple[str, str], str] = {}
         self._written: set[Path] = set()
@@ -62,10 +66,14 @@ class Outputs:
         listed = _listed(grades)
         table = spreadsheets.grades_table(listed, self.roster)
         self._write("grades.xlsx", spreadsheets.workbook_of(table))
-        begun = {
-            slug for _, slug in self.folder.histories
-        } | self.folder.chooser.open_labs
-        self._write_term([grade for grade in grades if grade.result.lab in begun])
+        begun = {slug for _, slug in self.folder.histories}
+        begun |= self.folder.chooser.open_labs
+        for slug in in_order(begun):
+            self._excuse(slug, [grade for grade in grades if grade.result.lab == slug])
+        counted = [grade for grade in grades if grade.result.lab in begun]
+        term = spreadsheets.term_table(counted, self.folder, self.excused)
+        self._write("term.csv", spreadsheets.csv_of(term).encode())
+        self._write("term.xlsx", spreadsheets.workbook_of(term))
         for slug in in_order({grade.result.lab for grade in listed}):
             of_lab = [grade for grade in listed if grade.result.lab == slug]
             pages = {grade.result.student: self._page(grade) for grade in of_lab}
@@ -82,31 +90,15 @@ class Outputs:
     def write_report(self, text: str) -> None:
         self._write("report.txt", text.encode())
 
-    def _write_term(self, grades: Sequence[Grade]) -> None:
-        folder = self.folder
-        chooser = self.folder.chooser
-        self.excused = {*self._excused(grades)}
-        term = spreadsheets.term_table(
-            grades,
-            self.roster,
-            folder.settings,
-            unassigned=chooser.open_labs,
-            last_date=chooser.last_date(),
-            team_of=folder.team,
-            unread=chooser.unread(),
-            aliases=folder.aliases(),
-            excused=self.excused,
-        )
-        self._write("term.csv", spreadsheets.csv_of(term).encode())
-        self._write("term.xlsx", spreadsheets.workbook_of(term))
-
-    def _excused(self, grades: Sequence[Grade]) -> Iterator[tuple[str, str]]:
-        for slug in {grade.result.lab for grade in grades}:
-            if sheet := self.folder.register.sheets.get(slug, self.roster):
-                of_lab = [grade for grade in grades if grade.result.lab == slug]
-                column = self.folder.settings.lab(slug).grade_column
-                for student in exports.excused(of_lab, sheet, column):
-                    yield student, slug
+    def _excuse(self, slug: str, grades: Sequence[Grade]) -> None:
+        sheet = self.folder.register.sheets.get(slug, self.roster)
+        column = self.folder.settings.lab(slug).grade_column
+        if grades and sheet and (students := exports.excused(grades, sheet, column)):
+            self.excused |= {(student, slug) for student in students}
+            self.report.information.append(
+                f"{slug}: excused in Canvas (EX or N/A), so left out of the import "
+                f"file and the term's total: {', '.join(students)}"
+            )
 
     def _write_imports(
         self, slug: str, grades: Sequence[Grade], pages: dict[str, str]
@@ -117,15 +109,11 @@ class Outputs:
         if not (self.roster and sheet and sheet.headings):
             return
         enrolled = {*self.roster.ids, *sheet.ids}  # the report names the others
+        enrolled -= {student for student, lab in self.excused if lab == slug}
         rows = [grade for grade in grades if grade.result.student in enrolled]
         if not rows:
             return
         column = self.folder.settings.lab(slug).grade_column
-        if excused := exports.excused(rows, sheet, column):
-            self.report.information.append(
-                f"{slug}: excused in Canvas, so left out of the import file and the "
-                f"term's total: {', '.join(excused)}"
-            )
         decisions = self.report.decisions
         try:
             table = exports.import_table(rows, sheet, column, decisions, self._columns)
@@ -146,15 +134,15 @@ class Outputs:
 
     def _remove_outdated(self) -> None:
         for slug in self.folder.course.slugs:
-            existing = {
-                path
-                for pattern in OUTPUTS
-                for path in self.path.glob(pattern.format(slug))
-            }
-            for path in sorted(existing - self._written):
-                path.unlink()
-                if not path.match(f"review/*.{slug}.html"):  # its doubt is settled
-                    self.removed.append(path)
+            matches = (self.path.glob(pattern.format(slug)) for pattern in OUTPUTS)
+            for path in sorted(set[Path]().union(*matches) - self._written):
+                try:
+                    path.unlink()
+                except OSError as error:
+                    self.unwritten[path] = error
+                else:
+                    if not path.match(f"review/*.{slug}.html"):  # its doubt is settled
+                        self.removed.append(path)
 
     def _page(self, grade: Grade) -> str:
         """Write a student's page, only once per run, because drawing is slow."""
@@ -166,10 +154,11 @@ class Outputs:
             if grade.doubts:  # only the teacher reads the doubted points
                 self._write(f"review/{student}.{slug}.html", page.encode())
                 page = withheld_html(grade.result)
-            self._pages[key] = page
-            self._write(f"feedback/{student}/{slug}.html", page.encode())
+                record = structs.replace(record, result=without_points(record.result))
             if grade.entry.attempt:
                 self._write(f"journal/{student}.{slug}.json", encode_result(record))
+            self._pages[key] = page
+            self._write(f"feedback/{student}/{slug}.html", page.encode())
         return self._pages[key]
 
     def _tables(self) -> list[Grade]:
@@ -178,15 +167,23 @@ class Outputs:
         results = [grade.published for grade in _listed(grades)]
         table = spreadsheets.grades_table(_listed(grades), self.roster)
         self._write("grades.csv", spreadsheets.csv_of(table).encode())
-        self._write("grades.json", spreadsheets.grades_json(results))
+        self._write("grades.json", encode_result(results))
         self._write("junit.xml", spreadsheets.junit_xml(results))
         now_s = time.monotonic()
         self._next_write_s = now_s + PAUSE_FACTOR * (now_s - began_s)
         return grades
 
     def _write(self, name: str, data: bytes) -> None:
-        self._written.add(self.path / name)
-        replace_file(self.path / name, data)
+        """Write a file, or else remove its old points; the others are written too."""
+        path = self.path / name
+        self._written.add(path)
+        self.unwritten.pop(path, None)
+        try:
+            replace_file(path, data)
+        except OSError as error:
+            self.unwritten[path] = error
+            with suppress(OSError):  # Windows keeps a file that is open
+                path.unlink()
 
 
 def _listed(grades: Sequence[Grade]) -> list[Grade]:

@@ -1,16 +1,16 @@
-"""Write the grades of a class as CSV, as a workbook, as JSON and as JUnit XML."""
+"""Write the grades of a class as CSV, as a workbook and as JUnit XML."""
 
 import csv
 import io
 import re
 from collections import defaultdict
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from xml.etree import ElementTree
 
+from p2pkit.classroom.grading.folder import GradesFolder
 from p2pkit.classroom.grading.gradebook import Grade
 from p2pkit.classroom.grading.register import full_name
-from p2pkit.classroom.grading.results import CheckResult, Result, encode_result
-from p2pkit.classroom.grading.settings import Settings
+from p2pkit.classroom.grading.results import CheckResult, Result
 from p2pkit.classroom.lab_files.rosters import (
     ID_HEADINGS,
     MAIL_HEADINGS,
@@ -77,29 +77,23 @@ def _with_nbval(table: Table, grades: Sequence[Grade]) -> Table:
 
 
 def term_table(
-    grades: Sequence[Grade],
-    roster: Roster | None,
-    settings: Settings,
-    unassigned: Collection[str],
-    last_date: float,
-    team_of: Callable[[str, str], Iterable[str]],
-    unread: Collection[tuple[str, str]] = (),
-    aliases: Collection[str] = (),
-    excused: Collection[tuple[str, str]] = (),
+    grades: Sequence[Grade], folder: GradesFolder, excused: Collection[tuple[str, str]]
 ) -> Table:
     """Return a row for each student: points by lab, and the weighted total in percent.
 
-    A missing submission counts as 0, unless its lab is among the `unassigned` or is due
-    after `last_date`, a Unix time. While a grade is open, there is no total.
-    `team_of` returns who shares a student's due date for a lab. `unread` has the
-    students and labs whose work only a worksheet shows; their teams' grades are open.
-    So are the missing grades of `aliases`, whose work may be under another id. A lab
-    from which a student is `excused` is left out of her total.
+    While a grade is open, there is no total. A lab from which a student is `excused`
+    is left out of hers.
     """
+    roster = folder.register.roster or Roster(())
+    settings = folder.settings
+    unassigned = folder.chooser.open_labs
+    unread = folder.chooser.unread()
+    last_date_s = folder.chooser.last_date()
+    aliases = folder.aliases()
 
     def why_open(student: str, slug: str) -> str:
         """Return why a missing submission cannot count as 0 yet; empty if it can."""
-        team = list(team_of(student, slug))
+        team = folder.team(student, slug)
         if slug in unassigned:
             return "no submission, but there is unassigned work"
         if any((member, slug) in unread for member in team):
@@ -107,7 +101,7 @@ def term_table(
         if student in aliases:
             return "no submission, but the student may have another id"
         dates = [settings.due(slug, [member]) for member in team]
-        if any(due and due.timestamp() > last_date for due in dates):
+        if any(due and due.timestamp() > last_date_s for due in dates):
             return "no submission, and it may not be due yet"
         return ""
 
@@ -117,11 +111,7 @@ def term_table(
         results[student][slug] = grade.result
     slugs = in_order(set(unassigned).union(*results.values()))
     weights = {slug: settings.lab(slug).weight for slug in slugs}
-    names = (
-        {student.id: full_name(roster, student) for student in roster.students}
-        if roster
-        else {}
-    )
+    names = {student.id: full_name(roster, student) for student in roster.students}
     table = [["student", "name", *slugs, "total", "notes"]]
     for student in sorted({*names, *results}):
         waived = [slug for slug in slugs if (student, slug) in excused]
@@ -137,7 +127,11 @@ def term_table(
         points = [_points(own[slug]) if slug in own else "" for slug in slugs]
         reasons |= dict.fromkeys(waived, "excused")
         total = _term_total(own, reasons, weights | dict.fromkeys(waived, 0))
-        notes = _term_notes(own, reasons)
+        notes = "; ".join(
+            f"{slug}: {reason or 'no submission'}"
+            for slug, reason in reasons.items()
+            if reason or slug not in own
+        )
         table.append([student, names.get(student, ""), *points, total, notes])
     return table
 
@@ -160,15 +154,6 @@ def _term_total(
         if slug in results
     )
     return f"{round(100 * shares / sum(weights.values()), 2):g}"
-
-
-def _term_notes(results: Mapping[str, Result], reasons: Mapping[str, str]) -> str:
-    """Name the labs in which a student has no points, and say why."""
-    return "; ".join(
-        f"{slug}: {reason or 'no submission'}"
-        for slug, reason in reasons.items()
-        if reason or slug not in results
-    )
 
 
 def csv_of(table: Table) -> str:
@@ -199,16 +184,11 @@ class IdentityColumns:
     """The columns of a roster that identify a student."""
 
     def __init__(self, roster: Roster | None) -> None:
-        headings = roster.headings if roster else ()
-        self.columns = [
-            n
-            for n, heading in enumerate(headings)
-            if plain_word(heading) in IDENTITY_HEADINGS
-        ]
-        self.headings = [headings[n] for n in self.columns]
-        self._rows = (
-            {student.id: student.row for student in roster.students} if roster else {}
-        )
+        roster = roster or Roster(())
+        words = map(plain_word, roster.headings)
+        self.columns = [n for n, word in enumerate(words) if word in IDENTITY_HEADINGS]
+        self.headings = [roster.headings[n] for n in self.columns]
+        self._rows = {student.id: student.row for student in roster.students}
 
     def cells(self, student: str) -> list[str]:
         """Return a student's cells; empty ones for an id that is not on the roster."""
@@ -242,11 +222,6 @@ def junit_xml(results: Iterable[Result]) -> bytes:
     ElementTree.indent(root, " ")
     text: bytes = ElementTree.tostring(root, "utf-8", xml_declaration=True)
     return text + b"\n"
-
-
-def grades_json(results: Sequence[Result]) -> bytes:
-    """Return all results as JSON, for programs such as the instructor's notebook."""
-    return encode_result(list(results))
 
 
 def _add_case(suite: ElementTree.Element, check: CheckResult, of: Result) -> None:

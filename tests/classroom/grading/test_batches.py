@@ -16,8 +16,13 @@ import pytest
 from p2pkit.classroom.grading.batch import Batch, Outcome, Task
 from p2pkit.classroom.grading.grader import Policy
 from p2pkit.classroom.grading.notebooks import Submission, Unreadable, content
-from p2pkit.classroom.grading.results import CaseResult, CheckResult, Result
-from p2pkit.classroom.grading.spreadsheets import grades_json, junit_xml
+from p2pkit.classroom.grading.results import (
+    CaseResult,
+    CheckResult,
+    Result,
+    encode_result,
+)
+from p2pkit.classroom.grading.spreadsheets import junit_xml
 from p2pkit.harness import Finding, Verdict
 from tests.classroom.grading.cheats.builders import (
     COURSE,
@@ -191,4 +196,4 @@ def test_csv_junit_and_json_exports_escape_hostile_text() -> None:
     assert len(rows) == 2
     assert rows[1][-1].startswith("'=")
     assert b"\x00" not in junit_xml(results)
-    assert json.loads(grades_json(results))[0]["refused"] == evil
+    assert json.loads(encode_result(results))[0]["refused"] == evil

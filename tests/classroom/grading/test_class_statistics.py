@@ -8,8 +8,12 @@ from pathlib import Path
 import pytest
 
 from p2pkit.classroom.grading import class_statistics as statistics
-from p2pkit.classroom.grading.results import CaseResult, CheckResult, Result
-from p2pkit.classroom.grading.spreadsheets import grades_json
+from p2pkit.classroom.grading.results import (
+    CaseResult,
+    CheckResult,
+    Result,
+    encode_result,
+)
 from p2pkit.classroom.lab_files.similarity import similar
 from p2pkit.classroom.labs import find
 from p2pkit.classroom.labs.lab import GENERIC_TICKET
@@ -110,7 +114,7 @@ def test_sources_are_found_in_every_supported_folder_layout(
 def test_grades_are_read_back_from_what_grading_wrote(tmp_path: Path) -> None:
     results = statistics.sample_class(ROOT / "labs")
     path = tmp_path / "grades.json"
-    path.write_bytes(grades_json(results))
+    path.write_bytes(encode_result(results))
 
     assert statistics.grades(path) == results
 

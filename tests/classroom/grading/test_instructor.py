@@ -6,8 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from p2pkit.classroom.grading.results import Result
-from p2pkit.classroom.grading.spreadsheets import grades_json
+from p2pkit.classroom.grading.results import Result, encode_result
 from p2pkit.classroom.lab_files import read
 
 pytestmark = pytest.mark.usefixtures("one_processor")
@@ -42,7 +41,7 @@ def test_grades_beside_the_course_are_found_from_both_folders(
 ) -> None:
     (course / "grades").mkdir()
     graded = Result("ada", "lab1_gossip", "")
-    (course / "grades" / "grades.json").write_bytes(grades_json([graded]))
+    (course / "grades" / "grades.json").write_bytes(encode_result([graded]))
 
     assert run_first_cells(course / kernel, monkeypatch) == [graded]
     assert "1 results of your class" in capsys.readouterr().out
@@ -63,7 +62,7 @@ def test_a_copy_in_the_teachers_folder_follows_the_settings(
     (tmp_path / "course.toml").write_text(f"course = '{LABS}'\nout = 'marks'")
     (tmp_path / "marks").mkdir()
     graded = [Result("ada", slug, "") for slug in ("lab10_chain", "lab2_search")]
-    (tmp_path / "marks" / "grades.json").write_bytes(grades_json(graded))
+    (tmp_path / "marks" / "grades.json").write_bytes(encode_result(graded))
 
     assert run_first_cells(tmp_path, monkeypatch) == graded
     assert "LAB is lab10_chain" in capsys.readouterr().out
