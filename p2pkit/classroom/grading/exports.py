@@ -102,6 +102,8 @@ def import_table(
             f"{platform}, and use the gradebook as it is exported"
         )
         raise LabError(reason)
+    left_out = excused(grades, sheet, wanted)
+    rows = [(student, grade) for student, grade in rows if student.id not in left_out]
     table = _points_table(rows, sheet, heading, maximum)
     if platform == "Canvas":
         return _for_canvas(table, maximum or grades[0].result.points, slug, notes)

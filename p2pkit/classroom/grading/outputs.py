@@ -109,7 +109,6 @@ class Outputs:
         if not (self.roster and sheet and sheet.headings):
             return
         enrolled = {*self.roster.ids, *sheet.ids}  # the report names the others
-        enrolled -= {student for student, lab in self.excused if lab == slug}
         rows = [grade for grade in grades if grade.result.student in enrolled]
         if not rows:
             return
@@ -138,11 +137,10 @@ class Outputs:
             for path in sorted(set[Path]().union(*matches) - self._written):
                 try:
                     path.unlink()
-                except OSError as error:
-                    self.unwritten[path] = error
-                else:
                     if not path.match(f"review/*.{slug}.html"):  # its doubt is settled
                         self.removed.append(path)
+                except OSError as error:
+                    self.unwritten[path] = error
 
     def _page(self, grade: Grade) -> str:
         """Write a student's page, only once per run, because drawing is slow."""
