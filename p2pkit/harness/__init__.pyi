@@ -56,7 +56,8 @@ from .scenarios.student_errors import NotWritten, StudentError
 from .servers.server import Server
 from .support.statistics import Rate, fewest, mean_interval, try_often, wilson
 from .sweeps import SweepError, sweep
-from .sweeps.summary import intervals, plot_intervals
+from .sweeps.plot import plot_intervals
+from .sweeps.summary import intervals
 from .trials.trial import Broken, Case, Chaos, Inconclusive, Step, Trial, zipf
 
 __all__ = [

@@ -272,7 +272,7 @@ def test_the_plot_has_a_line_for_each_other_parameter():
 
     assert len(ax.containers) == 2
     bars = ax.containers[0].lines[2][0].get_segments()
-    expected = intervals(TABLE)[["y_low", "y_high"]].to_numpy()[:2]
+    expected = intervals(TABLE)[["y_low", "y_high"]].clip(lower=0).to_numpy()[:2]
     assert np.array(bars)[:, :, 1] == pytest.approx(expected)
 
 
@@ -509,9 +509,9 @@ def test_a_measurement_over_time_is_a_curve_with_a_band(caplog):
 
     curves = [line.get_xydata().tolist() for line in ax.lines]
     assert curves == [[[1, 2], [2, 3], [3, 4]], [[1, 3], [2, 5], [3, 7]]]
-    low, high = stats.ttest_1samp([0, 1, 2], 0).confidence_interval()
+    _, high = stats.ttest_1samp([0, 1, 2], 0).confidence_interval()
     band = ax.collections[0].get_paths()[0].vertices[:, 1]
-    assert (band.min(), band.max()) == pytest.approx((1 + low, 3 + high))
+    assert (band.min(), band.max()) == pytest.approx((0, 3 + high))
     assert not caplog.messages
 
 
