@@ -21,7 +21,7 @@ from p2pkit.calls.cost_packets import Selection
 from p2pkit.calls.measured_calls import MeasuredCall, summarize_calls, wait_for_calls
 from p2pkit.calls.summary import Account
 from p2pkit.calls.summary_text import gap_notes
-from p2pkit.cluster.options import require_seconds
+from p2pkit.cluster.options import is_in_sweep, require_seconds
 from p2pkit.cluster.packets.capture import empty_packets
 from p2pkit.core import CaptureError, ClusterError, validate
 from p2pkit.core._guests import refuse_guest
@@ -218,7 +218,7 @@ def measure_cost(
     cost.notes += _remarks(cost._total, calls, selection)
     if cost.is_lower_bound:
         logging.getLogger("p2pkit").warning("%s", cost)
-    else:
+    elif not is_in_sweep.get():
         print(cost)  # noqa: T201
 
 

@@ -45,6 +45,7 @@ class ProgramManager:
         if len(self._running) >= MAX_PROGRAMS:
             reason = f"{MAX_PROGRAMS} programs run in this cluster already: end some"
             raise ClusterError(reason)
+        sys.audit("p2pkit.spawn")  # for `InputLog`: the supervisor starts the program
         with os_errors_as(SpawnFailed, f"no process can be started for {argv[0]}"):
             channel, output = self._launcher.spawn().result(SUPERVISOR_TIMEOUT_S)
         env = os.environ if env is None else env

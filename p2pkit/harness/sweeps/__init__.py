@@ -8,11 +8,13 @@ from __future__ import annotations
 
 import logging
 import os
+import sys
 from collections.abc import Callable, Iterable
 from contextlib import closing
+from math import ceil
 from typing import TYPE_CHECKING, Any
 
-from p2pkit.cluster.options import ProgressMode
+from p2pkit.cluster.options import NullProgressBar, ProgressMode
 from p2pkit.cluster.options import progress as progress_bar
 from p2pkit.core import P2PError
 from p2pkit.core.libraries import load
@@ -34,6 +36,7 @@ if TYPE_CHECKING:
     import pandas as pd
 
 MAX_FAILURES_SHOWN = 10
+MAX_PROGRESS_LINES = 10
 
 _log = logging.getLogger("p2pkit")
 
@@ -88,7 +91,8 @@ def sweep(
     cache : path, optional
         A folder that keeps finished cells for as long as their code is unchanged.
     progress : {"auto", "none"}
-        Whether to show a progress bar in a notebook or terminal.
+        Whether to show progress: a bar in a notebook or terminal, and elsewhere a line
+        on standard error for each tenth of the cells.
 
     Returns
     -------
@@ -119,10 +123,17 @@ def sweep(
     todo = {index: cell for index, cell in enumerate(cells) if index not in done}
     failed: dict[int, str] = {}
     has_many_seeds = len({cell["seed"] for cell in cells}) > 1
-    results = run_cells(function, todo, workers, client, has_many_seeds=has_many_seeds)
+    results = run_cells(
+        function,
+        todo,
+        workers,
+        client,
+        has_many_seeds=has_many_seeds,
+        is_cached=cache is not None,
+    )
     try:
         with (
-            closing(progress_bar(progress, "sweep", len(todo), "cell")) as bar,
+            closing(_progress(progress, len(todo))) as bar,
             closing(results) as outcomes,
         ):
             for index, outcome in outcomes:
@@ -150,6 +161,31 @@ def sweep(
         raise _sweep_error(cells, labels, failed, tabulate(labels, done))
     _warn_if_seeds_agree(labels, done)
     return tabulate(labels, done)
+
+
+def _progress(wanted: ProgressMode, total: int) -> Any:
+    bar = progress_bar(wanted, "sweep", total, "cell")
+    is_wanted = wanted not in ("none", False) and sys.stderr is not None
+    return (
+        _ProgressLines(total) if is_wanted and isinstance(bar, NullProgressBar) else bar
+    )
+
+
+class _ProgressLines:
+    """Progress for a log file, or an editor's console, which is not a terminal."""
+
+    def __init__(self, total: int) -> None:
+        self._total = total
+        self._done = 0
+
+    def update(self, count: int) -> None:
+        self._done += count
+        step = ceil(self._total / MAX_PROGRESS_LINES)
+        if self._done % step == 0 or self._done == self._total:
+            sys.stderr.write(f"sweep: {self._done} of {self._total} cells\n")
+
+    def close(self) -> None:
+        pass
 
 
 def _log_warnings(label: Cell, outcome: Outcome) -> None:

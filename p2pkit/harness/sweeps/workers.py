@@ -19,8 +19,10 @@ from multiprocessing.connection import Connection
 from threading import Thread
 from typing import Any
 
+from p2pkit.cluster.options import is_in_sweep
 from p2pkit.cluster.processes import generators
 from p2pkit.cluster.processes.descriptors import detach_stdin
+from p2pkit.cluster.processes.input_log import InputLog
 from p2pkit.cluster.processes.modules import library_advice
 from p2pkit.cluster.processes.pickling import (
     Packer,
@@ -31,7 +33,6 @@ from p2pkit.core import ClusterError
 from p2pkit.core.libraries import load
 from p2pkit.harness.support.worker_processes import map_parallel
 from p2pkit.harness.sweeps.cache import (
-    InputLog,
     Outcome,
     package_digest,
     used_libraries,
@@ -57,6 +58,7 @@ def run_cells(
     client: Any,
     *,
     has_many_seeds: bool,
+    is_cached: bool,
 ) -> Generator[tuple[int, Outcome], None, None]:
     """Yield the key and the outcome of each cell, in order of completion."""
     if not cells:
@@ -65,7 +67,8 @@ def run_cells(
     keys = list(cells)
     left = set(cells)
     try:
-        work = packer.pack((function, sys.argv, has_many_seeds), first=True)
+        settings = sys.argv, has_many_seeds, is_cached
+        work = packer.pack((function, *settings), first=True)
         packed = [packer.pack(cell, first=True) for cell in cells.values()]
     except Exception as error:  # pickling may raise anything
         reason = f"the sweep cannot be sent to its worker processes: {error}"
@@ -99,14 +102,17 @@ def _run(work: bytes, packed: bytes) -> bytes:
     import numpy.random
 
     os.environ["TQDM_DISABLE"] = "1"  # the sweep has the only progress bar
+    is_in_sweep.set(True)
     warned = WarningLog().texts
+    log = InputLog()
     try:
-        log = InputLog()
         try:
-            function, sys.argv[:], has_many_seeds = unpack(work)
+            function, sys.argv[:], has_many_seeds, is_cached = unpack(work)
         except Exception as error:  # noqa: BLE001  # loading may raise anything
             reason = f"{NOT_LOADED}: {type(error).__name__}: {error}"
             return _failure(reason + library_advice(), *warned)
+        if is_cached:
+            log.follow_hosts()
         cell = unpack(packed)
         random.seed(cell["seed"])
         numpy.random.seed(cell["seed"] % 2**32)
@@ -122,6 +128,8 @@ def _run(work: bytes, packed: bytes) -> bytes:
         text = traceback.format_exc().rstrip()
         text = text if text.endswith(f"\n{summary}") else f"{text}\n{summary}"
         return _failure(text, *warned)
+    finally:
+        log.remove_journals()
 
 
 def _watch_generator(generator: Any) -> Callable[[], bool]:

@@ -195,13 +195,13 @@ def run(seed):
 @pytest.mark.slow
 def test_the_cache_says_what_it_cannot_keep(tmp_path, caplog):
     run = notebook(
-        "import os\nrun = lambda seed: os.system('true') if seed else {'pair': (1, 2)}"
+        "import os\nrun = lambda seed: os.system('true') if seed else {'it': object()}"
     )
 
     assert len(sweep(run, {}, 2, workers=1, cache=tmp_path)) == 2
     assert Cache(tmp_path, threading.Lock()).key({"seed": 0}) is None
     assert not list(tmp_path.iterdir())
-    for reason in ("os.system", "must be numbers", "cannot tell"):
+    for reason in ("os.system", "must be data", "cannot tell"):
         assert reason in caplog.text
 
 
