@@ -35,7 +35,7 @@ COLORS = (
 MARKERS = "os^DvP*X"
 DASHES = ("-", "--", ":", "-.")
 
-LOWER_BOUND = "at least: a mean of lower bounds"
+LOWER_BOUND = "at least: includes lower bounds"
 FEWER_ROWS = "some calls or runs have no value"
 FEWER_SEEDS = "some seeds have no value"
 ARROW = ((0, 0), (0, 4), (-1, 2.5), (0, 4), (1, 2.5), (0, 4))
@@ -109,7 +109,10 @@ class Slide:
                 if text in points and len(
                     marked := points[points[text]].dropna(subset="y")
                 ):
-                    [marks[text]] = panel.plot(marked.x, marked.y, ls="", **style)
+                    [marks[text]] = panel.plot(
+                        marked.x, marked.y, ls="", zorder=3, **style
+                    )
+                    panel.set_ymargin(0.1)  # room for an arrow
             panel.spines[["top", "right"]].set_visible(False)
         self._label_axes()
         self._add_legend(marks)
