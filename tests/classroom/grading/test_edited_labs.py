@@ -45,8 +45,9 @@ def graded(folder: Path) -> tuple[list[str], str]:
 def test_reports_a_mistake_in_the_lab(
     folder: Path, name: str, old: str, new: str
 ) -> None:
-    path = folder / name
-    path.write_text(path.read_text("utf-8").replace(old, new), "utf-8")
+    # The students' copies have the mistake too; a difference would count as their edit.
+    for path in folder / name, *folder.glob("in/*/*.ipynb"):
+        path.write_text(path.read_text("utf-8").replace(old, new), "utf-8")
 
     points, report = graded(folder)
 
