@@ -11,6 +11,7 @@ from __future__ import annotations
 import errno
 import socket
 import struct
+import sys
 from collections import deque
 from math import inf
 from typing import Any
@@ -30,6 +31,7 @@ MAX_SYN_RETRIES = 6
 MAX_RETRIES = 15
 ACK_DELAY_S = 0.04
 FIN_TIMEOUT_S = 60.0
+KEEPALIVE_DEFAULTS = {"TCP_KEEPIDLE": 7200, "TCP_KEEPINTVL": 75, "TCP_KEEPCNT": 9}
 
 NEW, LISTENING, SYN_SENT, SYN_RECEIVED, ESTABLISHED, ENDED = range(6)
 
@@ -59,6 +61,9 @@ class TcpSocket(SimSocket):
     _peer_end: int | None = None
     _must_ack = _is_read_shut = False
     _ack_due_s = inf
+    _heard_s = 0.0  # when the latest segment arrived
+    _probes = 0  # keepalive probes sent since then
+    _probe_due_s = inf
     _timer: Any = None
     _timer_s = inf
 
@@ -97,6 +102,7 @@ class TcpSocket(SimSocket):
         elif len(self._half_open) + len(self._accepted) < MAX_BACKLOG:
             sock = self._half_open[ip, syn.source_id] = self.host.loop.enter(TcpSocket)
             sock.local = self.local
+            sock.options = self.options.copy()
             sock._listener = self
             sock._peer_id = syn.source_id
             sock._open((ip, syn.source_port), SYN_RECEIVED)
@@ -119,8 +125,10 @@ class TcpSocket(SimSocket):
 
     def _establish(self) -> None:
         self._state = ESTABLISHED
+        self._heard_s = self.host.loop.now_s
         self._update_rtt()
         self._restart_timer()
+        self._restart_keepalive()
         if (listener := self._listener) is not None:
             del listener._half_open[self.peer[0], self._peer_id]
             listener._accepted.append(self)
@@ -150,8 +158,11 @@ class TcpSocket(SimSocket):
         if self._state != ESTABLISHED:
             self._peer_id = segment.source_id
             self._establish()
-        if kind is SynAck:
+        if kind is SynAck or (kind is Ack and segment.seq):  # or a keepalive probe
             self._must_ack = True
+        self._heard_s = host.loop.now_s
+        if self._probe_due_s != inf:
+            self._restart_keepalive()
         if self._acked < segment.ack <= self._max_sent:
             del self._unacked[: segment.ack - self._acked]
             self._acked = segment.ack
@@ -321,8 +332,10 @@ class TcpSocket(SimSocket):
             self._send(Ack)
         if self._deadline_s <= due_s:
             self._time_out()
+        if self._state != ENDED and self._probe_due_s <= due_s:
+            self._probe()
         if self._state != ENDED:
-            self._arm_timer(min(self._ack_due_s, self._deadline_s))
+            self._arm_timer(min(self._ack_due_s, self._deadline_s, self._probe_due_s))
 
     def _time_out(self) -> None:
         if self._acked > self._written:  # closed, and the peer never closes its end
@@ -341,6 +354,42 @@ class TcpSocket(SimSocket):
         else:
             self._send(Syn if self._state == SYN_SENT else SynAck)
         self._restart_timer()
+
+    # Keepalive (RFC 9293, section 3.8.4)
+
+    def setsockopt(self, level: int, option: int, value: Any, *_: Any) -> None:
+        super().setsockopt(level, option, value)
+        if self._state == ESTABLISHED and not self._probes:
+            self._restart_keepalive()
+
+    def _keepalive(self, name: str) -> int:
+        """Return one of `KEEPALIVE_DEFAULTS`, as the program has set it."""
+        # macOS calls the idle time TCP_KEEPALIVE.
+        option = getattr(socket, name, getattr(socket, "TCP_KEEPALIVE", None))
+        return self._integer(socket.IPPROTO_TCP, option) or KEEPALIVE_DEFAULTS[name]
+
+    def _integer(self, level: int, option: Any) -> int:
+        value = self.options.get((level, option), 0)
+        return value if isinstance(value, int) else int.from_bytes(value, sys.byteorder)
+
+    def _restart_keepalive(self) -> None:
+        self._probes = 0
+        self._probe_due_s = inf
+        if self._integer(socket.SOL_SOCKET, socket.SO_KEEPALIVE):
+            self._probe_due_s = self._heard_s + self._keepalive("TCP_KEEPIDLE")
+            self._arm_timer(self._probe_due_s)
+
+    def _probe(self) -> None:
+        """Ask an idle peer for an acknowledgment, or give up on it."""
+        self._probe_due_s = self.host.loop.now_s + self._keepalive("TCP_KEEPINTVL")
+        is_enabled = self._integer(socket.SOL_SOCKET, socket.SO_KEEPALIVE)
+        if not is_enabled or self._acked < self._max_sent:  # retransmissions decide
+            return
+        if self._probes >= self._keepalive("TCP_KEEPCNT"):
+            self._end(errno.ETIMEDOUT)
+        else:
+            self._probes += 1
+            self._send(Ack, seq=1)  # other acknowledgments have no sequence number
 
     # Closing
 
