@@ -22,6 +22,7 @@ from typing import Any, NamedTuple
 from p2pkit.cluster.processes.pickling import pack, unpack
 from p2pkit.core import Codec, LabError, Protocol
 from p2pkit.core._files import replace_file
+from p2pkit.core._user_code import is_user_file
 from p2pkit.core.canonical import canonical
 from p2pkit.core.errors import os_errors_as
 from p2pkit.core.trace import kept
@@ -181,6 +182,7 @@ def _executed_source(trial: Trial, case: Case) -> str:
     finally:
         sys.settrace(before)
     parts = sorted(ran, key=lambda code: (code.co_filename, code.co_firstlineno))
+    parts.sort(key=lambda code: not is_user_file(code.co_filename))
     return "\n\n".join(
         _annotated_lines(code, ran[code]) for code in parts if code.co_name[0] != "<"
     )
@@ -190,7 +192,13 @@ def _source_files(protocol: type[Any]) -> set[str]:
     """Return the source files of a protocol's class and its bases."""
     bases = (x for x in protocol.__mro__ if x is not Protocol and x.__module__ != AIO)
     values = (value for base in bases for value in vars(base).values())
-    return {unwrap(x).__code__.co_filename for x in values if isfunction(x)}
+    functions = (unwrap(x) for x in values if isfunction(x))
+    # The core adds methods of its own to each class.
+    return {
+        function.__code__.co_filename
+        for function in functions
+        if not function.__globals__.get("__name__", "").startswith("p2pkit.core.")
+    }
 
 
 def _annotated_lines(code: CodeType, ran: set[int]) -> str:

@@ -286,3 +286,14 @@ def test_the_timeline_names_each_timer_with_an_effect_and_when_it_was_set():
         f"timer lambda in write, line {line} (set at 0.500 s)",
         "timer of a sleep (set at 2.000 s)",
     ]
+
+
+def test_the_lines_that_ran_are_the_users():
+    class Waits(Local):
+        async def write(self, value):
+            await self.sleep(0.01)
+
+    trial = Trial(Waits, {"write": lambda rng: 1}, [])
+    source = evidence._executed_source(trial, trial.case(0))
+
+    assert re.findall(r"def (\w+)", source) == ["write"]
