@@ -113,6 +113,7 @@ class NodeHandle(events.TimerHandle):
     __hash__ = object.__hash__
     __eq__ = object.__eq__
     _source_traceback = _repr = None
+    _scheduled: bool  # as in asyncio: a timer that is not due yet
 
     def __repr__(self) -> str:
         return f"<Handle {self._callback!r}>"
@@ -289,6 +290,7 @@ class NodeLoop(selector_events.BaseSelectorEventLoop):
         limit_s = self.now_s + TOLERANCE_S
         while timers and timers[0][0] <= limit_s:
             due_s, _, handle, _ = heappop(timers)
+            handle._scheduled = False
             if not handle._cancelled:
                 self.now_s = max(self.now_s, due_s + LATE_S)
                 self._ready.append(handle)
@@ -483,6 +485,7 @@ class NodeLoop(selector_events.BaseSelectorEventLoop):
         self, when: float, callback: Any, *args: Any, context: Any = None
     ) -> Any:
         handle = NodeHandle(when + 0.0, callback, args, context)  # None is an error
+        handle._scheduled = True
         cause = self._node.cause if self._node else 0
         order = next(self._timer_seq)  # FIFO for ties
         heappush(self._timers, (when, order, handle, cause))

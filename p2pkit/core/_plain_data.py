@@ -35,6 +35,9 @@ from p2pkit.core.addresses import Contact, Id
 NOT_COPIED = "<cannot copy "
 """The start of the text that stands for data that is missing from a copy."""
 
+ACTIVE = "<active>"
+"""What stands for an attribute's running timer, pending call, lock or function."""
+
 MAX_DEPTH = 100
 """Maximum nesting; a deeper copy could not be pickled or compared."""
 
@@ -43,6 +46,7 @@ MAX_REPEATS = 20_000
 
 MAX_SIMPLE_DEPTH = 4
 
+_VALUES = SCALARS - {type(None)}
 _LEAVES = SCALARS | {Id, Contact}
 _BUILT_IN = SCALARS | {tuple, list, dict}
 
@@ -53,13 +57,27 @@ _FLAT_ITEMS = WeakKeyDictionary[Any, dict[str, list[Any]]]()
 def plain_attributes(node: Any) -> dict[str, Any]:
     """Return a copy of a node's public data, sorted by name."""
     return {
-        name: value if type(value) in SCALARS else _attribute_copy(node, name, value)
+        name: value if type(value) in _VALUES else _attribute_copy(node, name, value)
         for name, value in sorted(data_attributes(node).items())
         if name[:1] != "_"
     }
 
 
+def _stand_in(machinery: Any) -> str | None:
+    """Return `ACTIVE`, or None for None and for a timer or a call that has ended."""
+    if machinery is None or getattr(machinery, "call", True) is None:
+        return None
+    if hasattr(machinery, "when") and hasattr(machinery, "cancelled"):  # asyncio's
+        has_ended = machinery.cancelled() or not getattr(machinery, "_scheduled", False)
+    else:
+        done = getattr(machinery, "done", False)
+        has_ended = done() if callable(done) else done
+    return None if has_ended else ACTIVE
+
+
 def _attribute_copy(node: Any, name: str, value: Any) -> Any:
+    if value is None:  # as `data_attributes` also has it for a timer
+        return _stand_in(getattr(node, name, None))
     if type(value) in (list, dict, set):
         plain = _quick_copy(node, name, value)
     elif isinstance(value, OrderedDict) or has_attributes_besides_items(type(value)):
@@ -180,7 +198,7 @@ def _as_attribute(value: Any, plain: Any) -> Any:
     """Adjust the copy of an attribute of a node, or of its helper objects.
 
     An enum stays, or else ``state["role"] == Role.LEADER`` is never true and invariants
-    pass. A timer is None, as `data_attributes` has it for the node itself.
+    pass. A timer is its `_stand_in`, as in the node itself.
     """
     if isinstance(value, Enum):
         return plain if isinstance(value, (int, str)) else value
@@ -188,7 +206,7 @@ def _as_attribute(value: Any, plain: Any) -> Any:
     if type(plain) is dict and form == "object":
         _, fields = unpack(value)
         return {name: _as_attribute(fields.get(name), plain[name]) for name in plain}
-    return None if form == "machinery" else plain
+    return _stand_in(value) if form == "machinery" else plain
 
 
 def plain_data(value: Any, owner: Any = None) -> Any:

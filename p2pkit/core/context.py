@@ -36,6 +36,8 @@ class Timer(Interface):
 
 
 class _NoTimer:
+    call = None  # like a timer that has ended
+
     def cancel(self) -> None:
         """Do nothing."""
 

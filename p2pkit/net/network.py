@@ -24,6 +24,7 @@ from p2pkit.core import (
     format_address,
 )
 from p2pkit.core._attributes import note_initial_attributes
+from p2pkit.core._own_settings import own_settings
 from p2pkit.core.addresses import OUTSIDE_CLUSTER, require_confined
 from p2pkit.core.driver import USE_ADDRESS, NodeTimer, OnRecord, seeded
 from p2pkit.core.errors import brief
@@ -214,7 +215,7 @@ class Network:
             node, context = _make_node(self, name, protocol_class, me, socks)
             if _identity:
                 node.rng.seed(f"{self.seed}/{_identity}")
-            node.protocol = protocol_class(context, config)
+            node.protocol = protocol_class(context, own_settings(config))
             note_initial_attributes(node.protocol)
             if saved is not None:
                 node.protocol.restore(saved)

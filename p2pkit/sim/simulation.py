@@ -33,6 +33,7 @@ from p2pkit.core import (
     format_address,
 )
 from p2pkit.core._attributes import note_initial_attributes
+from p2pkit.core._own_settings import own_settings
 from p2pkit.core.addresses import OUTSIDE_CLUSTER, require_confined
 from p2pkit.core.driver import (
     MAX_DATAGRAM_BYTES,
@@ -155,7 +156,7 @@ class Simulation:
         node, context = _make_node(self, name, protocol_class, me)
         if _identity:
             node.rng.seed(f"{self.seed}/{_identity}")
-        node.run(protocol_class(context, config))
+        node.run(protocol_class(context, own_settings(config)))
         if saved is not None:
             node.protocol.restore(saved)
         for listeners in self._listeners(protocol_class.carrier):

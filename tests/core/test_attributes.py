@@ -142,7 +142,7 @@ def node_with(value):
 def test_inspect_copies_data_and_names_the_timers_and_calls_in_it(carrier):
     expected = {name: plain for name, (_, plain) in VALUES.items()}
     expected.update(retry=None, pending={}, peer={"type": "Post", "content": None})
-    waiting = {"pending": {7: "Operation"}}
+    waiting = {"pending": {7: "Operation"}, "retry": "<active>"}
     waiting["peer"] = {"type": "Post", "content": "NodeTimer"}
 
     with Cluster(Replica, 2, 1, carrier=carrier) as cluster:
@@ -202,7 +202,8 @@ def test_a_task_does_not_make_asyncio_programs_differ():
     with Cluster(Program, 2, carrier="virtual") as cluster:
         cluster.wait_ready()[0].work()
 
-        assert cluster[0].inspect() == cluster[1].inspect() == {"task": None}
+        assert {node.inspect()["task"] for node in cluster} == {"<active>", None}
+        assert converges(lambda node: node.inspect())(cluster)
 
 
 def test_state_that_a_protocol_creates_on_first_use_is_copied():
@@ -263,3 +264,21 @@ def test_converges_passes_only_if_it_compared_all_the_data(make, outcome):
     trial = Trial(Diverging, {"wait": None}, [agree], nodes=3)
 
     assert str(trial.seeds(1, processes=1).outcome) == outcome
+
+
+def test_a_timer_is_active_until_it_fires_or_is_canceled_and_converges_ignores_it():
+    class Retries(Replica):
+        def arm(self):
+            self.retry = self.ctx.after(1, lambda: None)
+
+        def disarm(self):
+            self.retry.cancel()
+
+    with Cluster(Retries, 2, carrier="virtual") as cluster:
+        node = cluster[0]
+        for end in node.disarm, lambda: cluster.advance(2):
+            node.arm()
+            assert node.inspect()["retry"] == "<active>"
+            assert converges(lambda node: node.inspect())(cluster)
+            end()
+            assert node.inspect()["retry"] is None

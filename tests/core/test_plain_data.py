@@ -213,8 +213,8 @@ def test_a_log_that_is_edited_at_random_is_copied_as_a_new_one_is(has_rows):
         assert repr(node.inspect()["value"]) == repr(inspected(deque(node.value)))
 
 
-def test_the_timer_of_a_helper_object_is_none_as_the_nodes_own():
-    assert inspected(Slot(Operation("probe"))) == inspected(Slot(None))
+def test_the_timer_of_a_helper_object_is_shown_as_the_nodes_own():
+    assert inspected(Slot(Operation("probe"))) == inspected(Slot("<active>"))
 
 
 def test_a_run_folder_keeps_the_items_of_a_subclass(tmp_path):

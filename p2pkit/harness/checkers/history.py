@@ -20,7 +20,7 @@ from typing import Any, cast
 
 from p2pkit.core import LabError, RequestTimeout
 from p2pkit.core._attributed import Attributed, compared_attributes
-from p2pkit.core._plain_data import NOT_COPIED
+from p2pkit.core._plain_data import ACTIVE, NOT_COPIED
 from p2pkit.harness.checkers.linearize import Undecided
 from p2pkit.harness.checkers.models import Key, Model, Register, Single
 from p2pkit.harness.checkers.none_results import only_returns_none
@@ -314,6 +314,15 @@ def _reorders(value: Any, other: Any) -> bool:
     return are_lists and any(map(_reorders, value, other))
 
 
+def _without_timers(state: Any) -> Any:
+    """Return results of ``inspect`` with None for each timer, which is not data."""
+    if type(state) is dict:
+        return {name: _without_timers(value) for name, value in state.items()}
+    if type(state) in (list, tuple):
+        return type(state)(map(_without_timers, state))
+    return None if type(state) is str and state == ACTIVE else state
+
+
 def _not_copied(key: Any) -> Iterator[str]:
     """Yield what stands for missing data in a `frozen` result of ``inspect``."""
     if isinstance(key, str) and NOT_COPIED in key:
@@ -344,7 +353,7 @@ def converges(look: Callable[[Any], Any]) -> Claim:
             require_running(error.obj)
             raise
         with suppress(RecursionError):  # `frozen` reports a cyclic value
-            values = _listed(values)
+            values = _without_timers(_listed(values))
         name = "all nodes agree in the end"
         if not values or len(values) == 1 < length_hint(run):  # a survivor has no peer
             return Verdict(

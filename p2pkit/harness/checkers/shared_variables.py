@@ -1,198 +1,207 @@
 """Variables that all nodes of a virtual run share, and whether a run changed them.
 
-These are class attributes, globals, variables of enclosing functions and default
-arguments in the user's code. An installed library may keep caches in its own.
+Each variable of the protocol's class is pickled. Where a pickle reaches more of the
+user's code, that code's variables are pickled too. A library may keep its caches.
 """
 
-import hashlib
-import inspect
+import gc
 import io
 import pickle
 import sys
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterator
 from contextlib import suppress
-from functools import lru_cache
-from itertools import count
-from types import FunctionType, ModuleType, SimpleNamespace
-from typing import Any, NamedTuple, NoReturn
+from functools import cache, cached_property, partial, partialmethod
+from hashlib import sha256
+from types import (
+    BuiltinMethodType,
+    FunctionType,
+    MethodType,
+    MethodWrapperType,
+    SimpleNamespace,
+)
+from typing import Any
 from weakref import WeakKeyDictionary
 
-from cloudpickle.cloudpickle import _extract_code_globals  # type: ignore[import-untyped]
-
-from p2pkit.core._attributes import dotted_attributes, form_of
-from p2pkit.core._user_code import LIBRARY_DIRS, is_user_file, variables_of
-from p2pkit.core.task_methods import nested_code
+from p2pkit.cluster.processes.variables import variables_used_by
+from p2pkit.core._attributes import (
+    SCALARS,
+    collection_attributes,
+    form_of,
+    is_read_by_vars,
+    unpack,
+)
+from p2pkit.core._own_settings import is_constant
+from p2pkit.core._user_code import is_library_module
 from p2pkit.observe.verdict import Verdict
 
-IGNORED_PACKAGES = frozenset({"p2pkit", *sys.stdlib_module_names}) - {
-    "__main__",
-    "types",
-}
-"""Packages whose classes are not the user's."""
+MAX_ITEMS = 1_000
+"""Size above which an array is sampled, and the keys of a set or graph are counted."""
+
+Snapshot = dict[int, tuple[Any, dict[str, bytes]]]
+"""By its id, each class, function or cached result, and its variables' digests."""
+
+_IGNORED_PACKAGES = {"p2pkit", *sys.stdlib_module_names} - {"__main__", "types"}
+_CACHE: Any = type(cache(print))
+_METHODS = MethodType, BuiltinMethodType, MethodWrapperType, staticmethod, classmethod
+_WRAPPERS = (*_METHODS, FunctionType, partial, partialmethod, property, cached_property)
+_WRAPPED = (
+    "__wrapped__",
+    "__func__",
+    "__self__",
+    "func",
+    "args",
+    "keywords",
+    "fget",
+    "fset",
+)
 
 _SHARED = WeakKeyDictionary[type, set[str]]()
 """The variables that runs changed, by protocol; a replay would not change them."""
 
-
-class _UserCode(NamedTuple):
-    """What a protocol's methods can reach by name, through classes and functions."""
-
-    classes: list[type]
-    functions: list[FunctionType]
-    variables: list[tuple[Mapping[str, Any], str]]  # each with its module's namespace
+_TABLES = WeakKeyDictionary[type, dict[str, tuple[int, Any, bytes]]]()
+"""The size, items and digest of large tables of constants: comparing is faster."""
 
 
-def snapshot(protocol: type) -> dict[str, str]:
-    """Return a digest of the data in each shared variable, by name."""
-    state: dict[str, str] = {}
-    for name, value in _variables(protocol):
-        is_code = inspect.isclass(value) or inspect.isroutine(value)
-        if not (is_code or _is_library_object(value, protocol)):
-            digest = hashlib.sha256(_content(value)).hexdigest()
-            state[name] = state.get(name, "") + digest  # two modules may use one name
+class _Digester(pickle.Pickler):
+    """Digests values, and lists in `owners` the user's code that they reach."""
+
+    def __init__(self, protocol: type) -> None:
+        self._file = io.BytesIO()
+        super().__init__(self._file, protocol=5)
+        self._protocol = protocol
+        self._tables = _TABLES.setdefault(protocol, {})
+        self.is_own = cache(self._is_own)
+        self.owners: list[tuple[Any, str]] = [(cls, "") for cls in protocol.__mro__]
+
+    def _is_own(self, module: str) -> bool:
+        """Return whether a module is the user's, or the installed protocol's."""
+        package = module.partition(".")[0]
+        if package in _IGNORED_PACKAGES:
+            return False
+        bases = [cls.__module__ for cls in self._protocol.__mro__]
+        is_under_test = module in bases or package == bases[0].partition(".")[0]
+        return is_under_test or not is_library_module(module)
+
+    def digest(self, name: str, value: Any) -> bytes:
+        """Return bytes that change with the data in a variable."""
+        kind = type(value)
+        if kind not in (set, frozenset, dict, list, tuple) or len(value) <= MAX_ITEMS:
+            return self._pickled(value)
+        # To look up each key of a large table takes longer than a run: count them.
+        items = [] if kind in (set, frozenset) else value
+        items = list(value.values()) if kind is dict else items
+        with suppress(Exception):  # it has no copy, or now holds what does not compare
+            size, copied, digest = self._tables[name]
+            if size == len(value) and copied == items:
+                return digest
+        kinds = set(map(type, items))
+        if all(is_read_by_vars(x) and self.is_own(x.__module__) for x in kinds):
+            return self._pickled([len(value), *kinds, *map(vars, items)])
+        digest = self._pickled([len(value), items])
+        if all(map(is_constant, items)):
+            self._tables[name] = len(value), items[:], digest
+        return digest
+
+    def _pickled(self, value: Any) -> bytes:
+        # Without the memo it does not matter which equal parts are identical.
+        for self.fast in True, False:
+            self._file.seek(0)
+            self._file.truncate()
+            self.clear_memo()
+            self._seen: dict[int, Any] = {}
+            self._queue = [value]
+            with suppress(ValueError, RecursionError):  # a list that contains itself
+                while self._queue:
+                    contents, self._queue = self._queue, []
+                    self.dump(contents)
+                break
+        return sha256(self._file.getvalue()).digest()
+
+    def reducer_override(self, value: Any) -> Any:
+        """Queue the content of what is not built in, so that depth is no limit."""
+        if value is int:
+            return NotImplemented
+        if id(value) not in self._seen:
+            self._seen[id(value)] = value
+            with suppress(Exception):  # reading an object may raise anything
+                self._queue.append(self._content(value))
+        return int, ()
+
+    def _content(self, value: Any) -> Any:
+        kind = type(value)
+        if kind is _CACHE:
+            self.owners += [(x, f"{value.__name__}()") for x in _cached_results(value)]
+            return value.__wrapped__
+        if kind is FunctionType or issubclass(kind, type):
+            self.owners.append((value, ""))
+        if issubclass(kind, _WRAPPERS):
+            return [getattr(value, name, None) for name in _WRAPPED]
+        form = form_of(kind)
+        if form == "array" and hasattr(value, "flat"):
+            return value.flat[:: 1 + value.size // MAX_ITEMS].tolist()
+        if form == "scalar":
+            return kind, repr(value)
+        is_own = kind is SimpleNamespace or self.is_own(kind.__module__)
+        if form in ("object", "opaque") and not is_own:  # shared by design, as a codec
+            if not kind.__module__.startswith("networkx.classes."):
+                return None
+            if len(value) > MAX_ITEMS:
+                return len(value)
+        return kind, unpack(value), collection_attributes(value)
+
+
+def _cached_results(function: Any) -> list[Any]:
+    """Return the results in a `functools.cache` that a caller could change."""
+    held = [x for x in gc.get_referents(function) if x is not vars(function)]
+    *_, table = (x for x in held if type(x) is dict)
+    is_bounded = function.cache_parameters()["maxsize"] is not None
+    results = [x for x in held if x is not table] if is_bounded else table.values()
+    return [x for x in results if type(x) not in SCALARS and not callable(x)]
+
+
+def _variables(owner: Any, digester: _Digester) -> Iterator[tuple[str, Any]]:
+    """Yield the variables of a class or a function, if it is the user's."""
+    if isinstance(owner, FunctionType):
+        # Not its `__module__`, which `functools.wraps` replaces.
+        if digester.is_own(str(owner.__globals__.get("__name__"))):
+            yield from variables_used_by(owner, digester.is_own)
+    elif digester.is_own(str(owner.__module__)):
+        digester.owners += [(base, "") for base in owner.__bases__]
+        for name, value in list(vars(owner).items()):
+            is_pythons = name.startswith("_") and name.endswith("_")  # as of an enum
+            if not is_pythons or isinstance(value, _WRAPPERS):
+                yield f"{owner.__name__}.{name}", value
+
+
+def snapshot(protocol: type) -> Snapshot:
+    """Return a digest of the data in each shared variable."""
+    digester = _Digester(protocol)
+    state: Snapshot = {}
+    known: dict[int, tuple[Any, bytes]] = {}  # many functions use one variable
+    for owner, label in digester.owners:
+        if id(owner) in state:
+            continue
+        digests: dict[str, bytes] = {}
+        state[id(owner)] = owner, digests
+        for name, value in [(label, owner)] if label else _variables(owner, digester):
+            if id(value) not in known:
+                known[id(value)] = value, digester.digest(name, value)
+            digests[name] = digests.get(name, b"") + known[id(value)][1]
     return state
 
 
-class _BuiltinPickler(pickle.Pickler):
-    """Pickles scalars and the built-in collections, and refuses anything else."""
-
-    def reducer_override(self, value: Any) -> NoReturn:
-        raise pickle.PicklingError(type(value))
-
-
-def _content(value: Any) -> bytes:
-    """Return bytes that change with a value; for a large table, text is too slow."""
-    file = io.BytesIO()
-    pickler = _BuiltinPickler(file)
-    pickler.fast = True  # so that it does not matter which equal parts are identical
-    try:
-        pickler.dump(value)
-    except (pickle.PicklingError, ValueError, RecursionError):  # an object, or a cycle
-        text = repr(dotted_attributes(SimpleNamespace(value=value)))
-        return text.encode(errors="surrogatepass")
-    return file.getvalue()
-
-
-def _variables(protocol: type) -> Iterator[tuple[str, Any]]:
-    code = _user_code(protocol)
-    for cls in code.classes:
-        for name, value in vars(cls).items():
-            # Combining the members of a `Flag` adds to its cache.
-            if not name.startswith("__") and name != "_value2member_map_":
-                yield f"{cls.__name__}.{name}", value
-    for namespace, name in code.variables:
-        if name in namespace:
-            yield name, namespace[name]
-    for function in code.functions:
-        yield from _nonlocals_of(function).items()
-        if function.__defaults__ or function.__kwdefaults__:
-            owner = function.__qualname__.rpartition("<locals>.")[2]
-            for name, parameter in inspect.signature(function).parameters.items():
-                yield f"{owner}.{name}", parameter.default
-
-
-def _is_library_object(value: Any, protocol: type) -> bool:
-    """Return whether a value is one, such as a codec, that nodes share by design."""
-    kind = type(value)
-    if kind in (count, SimpleNamespace) or form_of(kind) not in (
-        "object",
-        "text",
-        "opaque",
-    ):
-        return False
-    return not _is_own(kind.__module__, protocol.__module__)
-
-
-def _is_own(module: str, importer: str) -> bool:
-    """Return whether a module that the user's code refers to is the user's too."""
-    is_ignored = module.partition(".")[0] in IGNORED_PACKAGES
-    return not (is_ignored or _is_dependency(module, importer))
-
-
-@lru_cache(maxsize=8)
-def _user_code(protocol: type[Any]) -> _UserCode:
-    code = _UserCode([], [], [])
-    seen: dict[int, Any] = {}
-    todo: list[tuple[Any, str]] = [(cls, cls.__module__) for cls in protocol.__mro__]
-    for value, importer in todo:
-        if id(value) in seen:
-            continue
-        seen[id(value)] = value
-        if isinstance(value, type | FunctionType) and hasattr(value, "__wrapped__"):
-            todo.append((value.__wrapped__, importer))
-        if isinstance(value, property):
-            todo += [(value.fget, importer), (value.fset, importer)]
-        elif isinstance(value, staticmethod | classmethod):
-            todo.append((value.__func__, importer))
-        elif not isinstance(value, type | FunctionType):
-            todo.append((type(value), importer))
-        elif _is_own(module := _defining_module(value), importer):
-            if isinstance(value, type):
-                code.classes.append(value)
-                reached = [*value.__mro__, *vars(value).values()]
-            else:
-                code.functions.append(value)
-                variables = list(_globals_of(value))
-                code.variables.extend(variables)
-                reached = [namespace.get(name) for namespace, name in variables]
-                reached += _nonlocals_of(value).values()
-            todo += [(other, module) for other in reached]
-    code.variables[:] = {(id(x[0]), x[1]): x for x in code.variables}.values()
-    return code
-
-
-def _defining_module(value: type | FunctionType) -> str:
-    """Return the module with the code, whatever `functools.wraps` has copied."""
-    if isinstance(value, FunctionType):
-        return str(value.__globals__.get("__name__") or value.__module__ or "")
-    return value.__module__ or ""
-
-
-def _globals_of(function: FunctionType) -> Iterator[tuple[Mapping[str, Any], str]]:
-    """Yield the global names that a function uses, in its module and in others."""
-    codes = nested_code(function.__code__)
-    attributes = [name for code in codes for name in code.co_names if name[:2] != "__"]
-    for name in _extract_code_globals(function.__code__):
-        value = function.__globals__.get(name)
-        if not isinstance(value, ModuleType):
-            yield function.__globals__, name
-        elif _is_own(value.__name__, function.__module__ or ""):
-            yield from ((vars(value), attribute) for attribute in attributes)
-
-
-def _nonlocals_of(function: FunctionType) -> dict[str, Any]:
-    """Return the variables that a function takes from the functions around it."""
-    cells = zip(function.__code__.co_freevars, function.__closure__ or (), strict=True)
-    values = {}
-    for name, cell in cells:
-        with suppress(ValueError):  # not assigned yet
-            values[name] = cell.cell_contents
-    return values
-
-
-def _is_dependency(module: str, importer: str) -> bool:
-    """Return whether a module belongs to a library that another module uses.
-
-    The protocol under test may be installed itself, alone or with its package.
-    """
-    file = variables_of(module).get("__file__")
-    if module == importer or not file or is_user_file(file):
-        return False
-    is_same_package = module.partition(".")[0] == importer.partition(".")[0]
-    return not is_same_package or file.startswith(LIBRARY_DIRS)
-
-
 def changes(
-    protocol: type[Any], before: dict[str, str], accepted: Collection[str]
+    protocol: type[Any], before: Snapshot, accepted: Collection[str]
 ) -> Iterator[Verdict]:
     """Yield an inconclusive verdict if a variable differs from the snapshot `before`.
 
     `accepted` names those that may change.
     """
-    for name, value in snapshot(protocol).items():
-        if before.get(name) != value:
-            _SHARED.setdefault(protocol, set()).add(name)
-    if changed := sorted(_SHARED.get(protocol, set()).difference(accepted)):
+    shared = _SHARED.setdefault(protocol, set())
+    for key, (_, digests) in snapshot(protocol).items():
+        if key in before:  # else the run has imported or cached it
+            shared.update(name for name, _ in digests.items() - before[key][1].items())
+    if changed := sorted(shared.difference(accepted)):
         detail = (
             f"The variable {changed[0]} changed. All nodes share a global, a class "
             "attribute, a closure or a default argument without a message, and it "

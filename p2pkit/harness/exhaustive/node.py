@@ -20,6 +20,7 @@ from p2pkit.core import (
 )
 from p2pkit.core._attributes import note_initial_attributes
 from p2pkit.core._iterators import collect
+from p2pkit.core._own_settings import own_settings
 from p2pkit.core.driver import MAX_DATAGRAM_BYTES, require_ran
 from p2pkit.core.events import detached
 from p2pkit.harness.exhaustive import deadlines
@@ -152,7 +153,7 @@ class ModelNode:
         # As in a driver, the constructor draws the same values after each restart.
         rng.ids = rng.rounds = 0
         rng.begin_step(None, is_delivery=False)
-        self.protocol = self.spec.protocol(self.ctx, self.spec.config)
+        self.protocol = self.spec.protocol(self.ctx, own_settings(self.spec.config))
         note_initial_attributes(self.protocol)
         rng.ids = max(rng.ids, before[0])
         rng.rounds = max(rng.rounds, before[1])
@@ -259,6 +260,13 @@ class ModelNode:
         named = global_ids(self.spec.protocol)
         own = self.status, self.is_joining, self.crash, self.calls
         state = self.protocol, ctx.timers, ctx.rng.ids, ctx.rng.rounds, own
-        return Fingerprinter((self, ctx, ctx.rng, self.spec.config), named).digest(
-            state
-        )
+        skipped = self, ctx, ctx.rng, self._constant_settings()
+        return Fingerprinter(skipped, named).digest(state)
+
+    def _constant_settings(self) -> Any:
+        """Return the node's own settings while unchanged, else the original ones."""
+        own = getattr(self.protocol, "config", None)
+        with suppress(ValueError):  # arrays do not compare
+            if own is not self.spec.config and own == self.spec.config:
+                return own
+        return self.spec.config

@@ -187,12 +187,13 @@ def dead_tasks(record: RunRecord) -> Iterator[Verdict]:
 def own_state(record: RunRecord) -> Iterator[Verdict]:
     """A class attribute, global variable, closure or default argument has changed.
 
-    All nodes share it: keep the state on ``self`` instead. If the test shares it on
-    purpose, pass its name in ``accept_shared``.
+    Or one node wrote a file that another read. Keep the state on ``self`` instead. If
+    the test shares it on purpose, pass its name in ``accept_shared``.
     """
     yield from shared_variables.changes(
         record.protocol, record.shared_before, record.accept_shared
     )
+    yield from record.files.verdicts(record.accept_shared)
 
 
 RUN_CHECKS: tuple[Callable[[RunRecord], Iterator[Verdict]], ...] = (

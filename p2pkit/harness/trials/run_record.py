@@ -6,8 +6,10 @@ from typing import Any, NamedTuple
 
 from p2pkit.cluster import Cluster
 from p2pkit.cluster.injection.schedule import Step
+from p2pkit.harness.checkers import shared_variables
 from p2pkit.harness.checkers.false_passes import StateReads
 from p2pkit.harness.checkers.judging import Attempts
+from p2pkit.harness.checkers.shared_files import FileLog
 from p2pkit.harness.trials.recovery import Service, Unserved
 from p2pkit.observe.calls import Call
 from p2pkit.observe.verdict import Verdict
@@ -57,7 +59,8 @@ class RunRecord:
     dropped_events: int
     has_failed_rejoin: bool
     state_reads: StateReads
-    shared_before: dict[str, str]  # what all nodes share, before the run
+    shared_before: shared_variables.Snapshot  # what all nodes share, before the run
+    files: FileLog
     accept_shared: Sequence[str]  # the shared variables that may change
     is_recovery_checked: bool  # whether the trial asks for that
     is_recovery_stated: bool  # whether it names the nodes that must serve

@@ -27,6 +27,7 @@ from p2pkit.core.trace import dropped_count
 from p2pkit.faults import Link
 from p2pkit.faults.link import Constant
 from p2pkit.harness.checkers import coverage, false_passes, judging, shared_variables
+from p2pkit.harness.checkers.shared_files import FileLog
 from p2pkit.harness.faults.aims import MAX_COPIES, AimInjector
 from p2pkit.harness.faults.disk import TORN_NODES
 from p2pkit.harness.faults.message_delays import DeliveryLog, LoggedLink
@@ -100,6 +101,7 @@ class Execution:
         self._clients: list[ClosedLoopClient] = []
         self._added_calls: list[Step] = []
         self._injector: AimInjector | None = None
+        self._files = FileLog()
         self._window: Any = None
         self._recording: Recording | None = None
         self._overlay: Snapshot | None = None
@@ -156,6 +158,7 @@ class Execution:
         with (
             warnings.catch_warnings(),
             _disks(trial.protocol, chain(self.case.steps, self.aims)),
+            self._files.recording(),
             event_limit(trial.max_events_hz),
             watchdog.running() as guard,
             guard.watch(self.case.seed, self.cluster, limit_s),
@@ -178,7 +181,9 @@ class Execution:
         return Verdict(judging.NOT_STUCK_CLAIM, 0, 1, detail)
 
     def _play(
-        self, shared_before: dict[str, str], probe: Callable[[RunRecord], None]
+        self,
+        shared_before: shared_variables.Snapshot,
+        probe: Callable[[RunRecord], None],
     ) -> Played:
         cluster = self.cluster
         self._prepare()
@@ -344,7 +349,7 @@ class Execution:
         self,
         properties: list[Verdict],
         runaway: Verdict | None,
-        shared_before: dict[str, str],
+        shared_before: shared_variables.Snapshot,
     ) -> RunRecord:
         trial = self.trial
         cluster = self.cluster
@@ -373,6 +378,7 @@ class Execution:
             has_failed_rejoin=cluster.run.has_failed_rejoin,
             state_reads=self._state_reads,
             shared_before=shared_before,
+            files=self._files,
             accept_shared=trial.accept_shared,
             is_recovery_checked=bool(trial.recovers),
             is_recovery_stated=not isinstance(trial.recovers, bool),

@@ -145,8 +145,8 @@ class Trial:
     max_handler_s : float
         A run fails if one handler of a node takes this many seconds of real time.
     accept_shared : sequence of str
-        Globals, class attributes, closures and default arguments that nodes may change:
-        ``["CACHE", "Validator._cache"]``. A change to another makes a run inconclusive.
+        Variables and files that nodes may share: ``["CACHE", "Validator._cache"]``. A
+        change to another makes a run inconclusive.
     **settings
         Settings of the protocol, and options of `Cluster`. If a setting is named like
         an option, say which you mean: ``protocol_patience_s``, ``trial_patience_s``,
