@@ -12,6 +12,8 @@ from functools import cached_property
 from math import inf
 from typing import Any
 
+from msgspec.structs import asdict
+
 from p2pkit.calls.joined_log import Item, JoinedLog, LoggedMessage, cause_of, item_of
 from p2pkit.cluster.telemetry.causes import LogEntry
 from p2pkit.core import Heard
@@ -71,17 +73,25 @@ class Spreads:
         return set(map(len, self._ids))
 
     def _by_origin(self, item: Item) -> dict[int, dict[str, LogEntry]]:
-        """Give each receipt to the latest origin of which its sender has heard."""
+        """Give each receipt to the one origin whose event has the same fields.
+
+        Without one, it goes to the latest origin of which its sender has heard.
+        """
         spreads: dict[int, dict[str, LogEntry]] = {}
         held: dict[str, dict[str, LogEntry]] = {}
+        by_fields = defaultdict[str, list[dict[str, LogEntry]]](list)
         latest = None
         for entry, heard in sorted(self.log.reports[item], key=lambda x: x[0].at_s):
             message = self.log.message_behind(cause_of(entry))
             if heard.sender is None or (message and message.claimed):
                 latest = held[entry.node] = spreads[id(entry)] = {entry.node: entry}
+                by_fields[_fields_of(entry)].append(latest)
                 continue
             holders = (held[name] for name in self._senders(message) if name in held)
-            if spread := next(holders, None) if message else latest:
+            spread = next(holders, None) if message else latest
+            if len(spreads) > 1 and len(alike := by_fields[_fields_of(entry)]) == 1:
+                spread = alike[0]
+            if spread:
                 spread.setdefault(entry.node, entry)
                 held[entry.node] = spread
         return spreads
@@ -232,6 +242,12 @@ class Broadcasts:
 
     def _has_id(self, message: LoggedMessage) -> bool:
         return any(mark in message.sent.what[0] for mark in self._marks)
+
+
+def _fields_of(entry: LogEntry) -> str:
+    """Return what an event says about a broadcast, apart from how it arrived."""
+    fields = asdict(entry.what)
+    return repr([fields[name] for name in fields if name not in ("sender", "hops")])
 
 
 def _is_mark(item: Any) -> bool:

@@ -24,6 +24,7 @@ from p2pkit.calls.joined_log import (
     LoggedMessage,
     cause_at,
     cause_of,
+    news_of,
 )
 from p2pkit.calls.pending import Pending
 from p2pkit.cluster.control.operations import FollowedOperation
@@ -31,7 +32,6 @@ from p2pkit.cluster.telemetry.causes import Due, LogEntry
 from p2pkit.cluster.telemetry.reporter import FLIGHT_TIMEOUT_S
 from p2pkit.core import Heard
 from p2pkit.core.driver import VIA_TIMER
-from p2pkit.observe.epidemic import receipt_of
 
 if TYPE_CHECKING:
     from p2pkit.cluster.control.run import ClusterRun
@@ -194,7 +194,7 @@ class CallLog:
 
     def _origins(self) -> Iterator[tuple[LogEntry, Heard]]:
         for entry in self.events:
-            if (heard := receipt_of(entry.what)) is None:
+            if (heard := news_of(entry)) is None:
                 continue
             message = self.causes[cause_of(entry)]
             if heard.sender is None or (message and message.claimed):

@@ -1,8 +1,9 @@
 """Counts the hops of an operation's messages, as a counter in each message would.
 
-A node adds one when it passes a message on, and none when it answers. A `Reply` is an
-answer. Of other messages, only the class tells: it is *outward* if one of its messages
-was the first to be sent to a node.
+The rule is that of ``core/hops.py``: a node adds one when it passes a message on or
+asks again, and none when it answers or retransmits. A `Reply` is an answer. Of other
+messages, only the class tells: it is *outward* if one of its messages was the first to
+be sent to a node.
 """
 
 from collections import Counter
@@ -29,7 +30,7 @@ class _Chain(NamedTuple):
     """A chain of causes."""
 
     hops: int = 0
-    last_hop: _Link | None = None
+    last_hop: LoggedMessage | None = None
     nodes: int = 0  # as bits
 
 
@@ -56,17 +57,24 @@ def places_of(parents: Parents, origin: str) -> dict[LoggedMessage, Place]:
             is_forward = False
         elif _kind(message) in outward or not goes_back:
             is_forward = True
-            hops += link != last_hop  # an exchange with one peer is one hop
-            last_hop = link
         else:  # an answer, or a later phase such as a commit
             if cause and _kind(cause) in outward:
                 answers.add(_kind(message))
             is_forward = link in forward_links and _kind(message) not in answers
         if is_forward:
             forward_links.add(link)
+            hops += not _is_resent(message, last_hop)
+            last_hop = message
         chains[message] = _Chain(hops, last_hop, nodes | source | target)
         places[message] = Place(hops, is_forward)
     return places
+
+
+def _is_resent(message: LoggedMessage, earlier: LoggedMessage | None) -> bool:
+    """Return whether a message repeats the last hop of its chain, as on a refusal."""
+    if earlier is None or earlier.sent.what != message.sent.what:
+        return False
+    return (earlier.source, earlier.target) == (message.source, message.target)
 
 
 def _kind(message: LoggedMessage) -> _Kind:

@@ -19,8 +19,9 @@ from typing import TYPE_CHECKING, Any
 from p2pkit.calls.connections import Connections
 from p2pkit.calls.packets import Carried
 from p2pkit.cluster.telemetry.causes import LogEntry
-from p2pkit.core import Address, Heard
+from p2pkit.core import Address, Delivered, Heard
 from p2pkit.core.driver import VIA_TIMER
+from p2pkit.core.events import PassedOn
 from p2pkit.faults import Packet
 from p2pkit.observe.epidemic import receipt_of
 from p2pkit.observe.frames import MAX_SKEW_S
@@ -55,7 +56,16 @@ def cause_of(entry: LogEntry) -> Cause:
 
 def item_of(entry: LogEntry, heard: Heard) -> Item:
     """Return the broadcast that an event reports; a user's may have any id."""
-    return entry.kind, repr(heard.what)
+    is_relayed = isinstance(entry.what, PassedOn)
+    return Delivered.__name__ if is_relayed else entry.kind, repr(heard.what)
+
+
+def news_of(entry: LogEntry) -> Heard | None:
+    """Return the receipt that an event reports, also at a node that only relays."""
+    event = entry.what
+    if isinstance(event, PassedOn):
+        return Heard(event.what, event.peer, event.hops)
+    return receipt_of(event)
 
 
 @dataclass(eq=False, slots=True)
@@ -322,7 +332,7 @@ class JoinedLog:
             case _:
                 self.states.append(entry)
                 self.events[cause_of(entry)].append(entry)
-                if (heard := receipt_of(entry.what)) is not None:
+                if (heard := news_of(entry)) is not None:
                     self.news[cause_of(entry)].append(item_of(entry, heard))
                     self.reports[item_of(entry, heard)].append((entry, heard))
 

@@ -111,6 +111,8 @@ class CallSummary(Struct, kw_only=True):
     rumor: str = ""  # the text of that, in quotes
     finders: list[str] = []  # nodes from which the result came, the earliest first
     result_hops: int | None = None  # to the node that gave it, if that is known
+    # Nodes that a lookup reached only by other messages, such as pings that it set off
+    off_route: list[str] = []
     down: list[str] = []  # the receivers of the messages that were lost as `DOWN`
     held: dict[str, int] = {}  # how many of its messages wait at each paused node
     sentence: str = ""
@@ -132,12 +134,12 @@ class CallSummary(Struct, kw_only=True):
 
     @property
     def reached(self) -> int:
-        """The number of other nodes at which a forward message has arrived."""
-        return sum(message.is_first for message in self.messages)
+        """The number of other nodes that its route has reached, or `off_route`."""
+        return sum(message.is_first for message in self.messages) + len(self.off_route)
 
     @property
     def hops(self) -> int:
-        """The most hops that it took to reach a node."""
+        """The most hops that it took to reach a node of its route."""
         firsts = (message.hop for message in self.messages if message.is_first)
         return max(firsts, default=0)
 

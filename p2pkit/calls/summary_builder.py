@@ -40,6 +40,7 @@ from p2pkit.calls.summary import (
 from p2pkit.cluster.control.operations import FollowedOperation
 from p2pkit.core import Contact, Finished, Record
 from p2pkit.core.driver import VIA_TIMER
+from p2pkit.core.hops import hops_to_result
 from p2pkit.core.operations import is_miss
 from p2pkit.protocols.registry import find_description
 
@@ -144,6 +145,8 @@ class SummaryBuilder:
         self._grow_tree()
         reached = {message.target for message in summary.messages if message.is_first}
         self._reached = reached | {summary.origin}
+        if self._requests:
+            summary.off_route = sorted(self._call_log.nodes - self._reached - {""})
         for message, call_message in self.by_logged.items():
             call_message.role = self._role_of(message, call_message)
             call_message.part = self._part_of(message, call_message)
@@ -313,7 +316,7 @@ class SummaryBuilder:
                 return
             starts.append(start)
         if self._requests:  # of the holders that a lookup has asked, the nearest
-            starts.sort(key=lambda start: self.by_logged[start].hop)
+            starts.sort(key=self._hops_to_finder)
         self.summary.finders = list(dict.fromkeys(start.source for start in starts))
         route = []
         if starts:
@@ -322,7 +325,7 @@ class SummaryBuilder:
             last and last.sent.is_useful is None and not self.by_logged[last].is_forward
         ):
             is_known = self._holds_result(last, is_one_route=sources.is_one_route)
-            route = self._ancestors(last) if is_known else []
+            route = _without_exchange(self._ancestors(last)) if is_known else []
         for message in route:
             message.leads = True
 
@@ -337,7 +340,16 @@ class SummaryBuilder:
             return None
         if not summary.messages:  # the caller had it
             return None if self._broadcasts.informed else 0
+        if (recorded := self._recorded_hops()) is not None:
+            return recorded
         return self._hops_to_peer(result) if hops is None else hops
+
+    def _recorded_hops(self) -> int | None:
+        """Return the hops to the result by the caller's steps, if it alone asked."""
+        summary = self.summary
+        if any(sent.source != summary.origin for sent in summary.forward):
+            return None
+        return hops_to_result(self._own_ends[-1].what.steps) if self._own_ends else None
 
     def _hops_to_peer(self, result: object) -> int | None:
         """Return the hops of a lookup whose result is a peer, or the closest peers."""
@@ -415,6 +427,9 @@ class SummaryBuilder:
             ancestors.append(ancestor)
         return ancestors[::-1]
 
+    def _hops_to_finder(self, result: LoggedMessage) -> int:
+        return max((sent.hop for sent in self._route_to_finder(result)), default=0)
+
     def _route_to_finder(self, result: LoggedMessage) -> list[CallMessage]:
         """Return the way to a result's sender, without what it asked others first."""
         route = self._ancestors(result)
@@ -423,9 +438,7 @@ class SummaryBuilder:
         has_asked = cause and not cause.is_forward and cause.source != result.target
         if has_asked and result.source in targets:
             return route[: targets.index(result.source) + 1]
-        while len(route) > 1 and route[-1].target == route[-2].target:
-            route.pop()  # a further exchange with the finder
-        return route
+        return _without_exchange(route)
 
     def _results(self, last: LoggedMessage | None) -> Iterator[LoggedMessage]:
         """Yield the messages that brought the result to the caller, earliest first."""
@@ -448,6 +461,13 @@ class SummaryBuilder:
             has_value = isinstance(result, bytes) and result in message.sent.what[0]
             if not self._requests or has_value or message is last:
                 yield message
+
+
+def _without_exchange(route: list[CallMessage]) -> list[CallMessage]:
+    """Return a route without the further requests to the node at its end."""
+    while len(route) > 1 and route[-1].target == route[-2].target:
+        route.pop()
+    return route
 
 
 def _call_message(message: LoggedMessage, number: int) -> CallMessage:

@@ -236,9 +236,11 @@ def _reach(summary: CallSummary, until: str) -> str:
     verb = "reached at least" if may_be_more else "reached"
     reach = f"{verb} {summary.reached:,} of {counted(summary.others, 'other')}"
     bound = "at least " if summary.may_have_more_hops else ""
-    return (
-        f"{reach} in {bound}{counted(summary.hops, 'hop')}" if summary.hops else reach
-    )
+    if summary.hops:
+        reach += f" in {bound}{counted(summary.hops, 'hop')}"
+    if summary.off_route:
+        reach += f" ({len(summary.off_route):,} of them off its route)"
+    return reach
 
 
 def _fates(summary: CallSummary) -> Iterator[str]:

@@ -6,9 +6,12 @@ from collections.abc import Callable, Generator
 from itertools import count
 from typing import Generic, Self, TypeVar
 
-from p2pkit.core.addresses import Id
+from msgspec.structs import replace
+
+from p2pkit.core.addresses import Contact, Id
 from p2pkit.core.errors import P2PError
 from p2pkit.core.events import Finished, Step
+from p2pkit.core.hops import last_answer, step_of_peer
 
 T = TypeVar("T")
 
@@ -34,6 +37,7 @@ class Operation(Generic[T]):
     """
 
     steps: tuple[Step, ...] = ()  # its requests; filled in by the protocol
+    _result_step: int | None = None  # its number, or 0 if unknown; else the last reply
     _is_turn = False  # at a lock: its end brings no news to the task that waits
 
     def __init__(
@@ -99,7 +103,26 @@ class Operation(Generic[T]):
         call = self.number, self.verb, self.target
         is_key = isinstance(self._result, Id)
         is_empty = ok and (is_key or is_miss(self._result))
-        return Finished(*call, ok, self.began_s, self.steps, why, is_empty)
+        steps = self._marked_steps() if ok and not is_empty else self.steps
+        return Finished(*call, ok, self.began_s, steps, why, is_empty)
+
+    def _marked_steps(self) -> tuple[Step, ...]:
+        """Return its steps, with `Step.is_result` on the one that gave the result."""
+        steps = self.steps
+        if not steps or steps[0].parent is None:
+            return steps
+        result: object = self._result
+        closest = result[0] if isinstance(result, list | tuple) else result
+        if isinstance(closest, Contact):
+            number = step_of_peer(steps, closest)
+        else:
+            number = (
+                last_answer(steps) if self._result_step is None else self._result_step
+            )
+        if not number:
+            return steps
+        marked = replace(steps[number - 1], is_result=True)
+        return *steps[: number - 1], marked, *steps[number:]
 
 
 def is_miss(result: object) -> bool:

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
-from itertools import pairwise
 from math import inf
 from typing import TYPE_CHECKING, Any
 
@@ -28,6 +27,7 @@ from p2pkit.core.errors import (
     validate,
 )
 from p2pkit.core.events import AnsweredLater, Dropped, Step
+from p2pkit.core.hops import RequestLog, Trigger
 from p2pkit.core.message import Reply, Request
 from p2pkit.core.operations import Operation
 from p2pkit.core.requests import Requests
@@ -194,7 +194,7 @@ class Rpc:
             raise LocalProtocolError(reason)
         task = call.tasks.current
         if task is not None and task.path is not None:
-            self._record_step(task.path, peer, call)
+            self._record_step(task.path, peer, call, has_steps=task.has_steps)
         call.on_cancel = self._withdraw
 
         def make(tid: bytes) -> Request:
@@ -237,25 +237,39 @@ class Rpc:
             on_answer(answer)
 
     def _record_step(
-        self, steps: list[Step], peer: Address | Contact, call: AsyncCall[Any]
+        self,
+        path: RequestLog,
+        peer: Address | Contact,
+        call: AsyncCall[Any],
+        *,
+        has_steps: bool = True,
     ) -> None:
         """Add the request to the path of the public call that makes it."""
-        index = len(steps)
-        if index >= MAX_STEPS:
+        steps = path.steps
+        trigger = path.trigger
+        if not has_steps or len(steps) >= MAX_STEPS:
+            Operation.then(call, partial(_count_hop, path, trigger))
             return
         now = self._protocol.ctx.now
         peer_id = int(peer.id) if isinstance(peer, Contact) else self._id_of(peer)
-        hop = _hop_of(peer_id, steps)
         asked_s = now()
-        steps.append(Step(peer_id, hop, asked_s, asked_s, "unanswered"))
+        step = partial(Step, peer_id, trigger.next_hop, asked_s, parent=trigger.step)
+        steps.append(step(asked_s, "unanswered"))
+        number = len(steps)
+        address = peer.address if isinstance(peer, Contact) else peer
 
         def on_end(_: object) -> None:
             reply: Any = call._result  # `result` would count as a read
             if call.error is None:
-                returned = tuple(dict.fromkeys(self._ids_in(astuple(reply))))
-                steps[index] = Step(peer_id, hop, asked_s, now(), "answered", returned)
+                fields = path.replies[number] = astuple(reply)
+                returned = tuple(dict.fromkeys(self._ids_in(fields)))
+                steps[number - 1] = step(now(), "answered", returned)
+                path.responders.setdefault(peer_id, number)
+                path.responders.setdefault(address, number)
+                path.trigger = trigger.reply_to(number)
             elif not call.cancelled():
-                steps[index] = Step(peer_id, hop, asked_s, now(), "failed")
+                steps[number - 1] = step(now(), "failed")
+                path.trigger = trigger
 
         Operation.then(call, on_end)
 
@@ -303,20 +317,12 @@ def _time_out(
     call.fail(error)
 
 
-def _hop_of(peer_id: int, steps: list[Step]) -> int:
-    """Return the hop of a request: one beyond the previous, or beyond its referrer."""
-    ended = [step for step in steps if step.outcome != "unanswered"]
-    if ended and all(a.ended_s <= b.asked_s for a, b in pairwise(ended)):
-        last = ended[-1]
-        if all(step.asked_s >= last.ended_s for step in steps[len(ended) :]):
-            return last.hop + (last.outcome == "answered" and last.peer != peer_id)
-    for step in steps:
-        if step.peer == peer_id:
-            return step.hop
-    for step in steps:
-        if peer_id in step.returned:
-            return step.hop + 1
-    return 1
+def _count_hop(path: RequestLog, trigger: Trigger, ended: Operation[Any]) -> None:
+    """Count the hop of a request that has no step of its own."""
+    if ended.error is None:
+        path.trigger = trigger.reply_to(trigger.step)
+    elif not isinstance(ended.error, Canceled):
+        path.trigger = trigger
 
 
 def _require_reply(request: Request, reply: Any) -> None:

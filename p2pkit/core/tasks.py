@@ -38,7 +38,8 @@ from p2pkit.core.causes import as_maintenance, is_maintenance, node_of, stated_o
 from p2pkit.core.driver import VIA_TIMER, monotonic_of
 from p2pkit.core.error_reports import NOT_ASYNCIO, USE_AWAIT, user_line
 from p2pkit.core.errors import LocalProtocolError, P2PError, RemoteProtocolError, brief
-from p2pkit.core.events import Dropped, Step
+from p2pkit.core.events import Dropped
+from p2pkit.core.hops import CALL, RequestLog
 from p2pkit.core.operations import Operation
 
 T = TypeVar("T")
@@ -181,7 +182,9 @@ class AsyncTask(AsyncCall[T]):
     is_kept = False  # in the background, where its caller may await it later
     is_sequence = False
     cancel_requests = 0
-    path: list[Step] | None = None  # the requests of the public call that it is part of
+    path: RequestLog | None = None  # of the public call that it is part of
+    has_steps = True  # else it was spawned, and its requests only count hops
+    _trigger = CALL  # when it began to wait
 
     def __init__(self, tasks: Tasks, coroutine: Coroutine[Any, Any, T]) -> None:
         Operation.__init__(self, coroutine.__name__)  # type: ignore[attr-defined]
@@ -195,6 +198,7 @@ class AsyncTask(AsyncCall[T]):
         self.parent = parent = tasks.current
         if parent is not None:
             self.path = parent.path
+            self.has_steps = parent.has_steps
 
     def cancel(self) -> bool:
         """Raise ``CancelledError`` where the task waits, as asyncio does."""
@@ -302,11 +306,15 @@ class AsyncTask(AsyncCall[T]):
             self._wake(awaited)
         else:
             self._awaited = awaited
+            if self.path is not None:
+                self._trigger = self.path.trigger
             Operation.then(awaited, self._wake)  # its ``__await__`` has claimed it
 
     def _wake(self, ended: Operation[Any]) -> None:
         self._awaited = None
         tasks = self.tasks
+        if self.path is not None and ended.verb == "sleep":
+            self.path.trigger = self._trigger
         if is_maintenance(self):
             self.cause = VIA_TIMER
         elif tasks.node is not None and not ended._is_turn:
@@ -347,7 +355,10 @@ class AsyncTask(AsyncCall[T]):
         self.new_calls.clear()
         self.calls_before_sleep = ()
         if self.is_public and isinstance(error, P2PError | None):
-            self.steps = tuple(self.path or ())
+            assert self.path is not None
+            self.steps = tuple(self.path.steps)
+            self._result_step = self.path.result_step(self._result)
+            self.path.replies.clear()
             self.error = error
             tasks.protocol.ctx.emit(self.event())
         return not tasks.is_closed
@@ -420,7 +431,7 @@ class Tasks:
             task.target = target
             task.number = self._public_calls
             task.began_s = self.protocol.ctx.now()
-            task.path = []
+            task.path = RequestLog()
         if self.is_closed:
             coroutine.close()
             return task
@@ -460,7 +471,7 @@ class Tasks:
             return operation
         operation.is_spawned = True
         if isinstance(operation, AsyncTask):
-            operation.path = None
+            operation.has_steps = False
             operation.is_kept = is_kept
             if not is_kept:
                 operation.parent = None

@@ -12,6 +12,8 @@ from itertools import chain
 from math import inf
 from typing import TYPE_CHECKING, Any, cast, get_args, overload
 
+from msgspec.structs import astuple
+
 from p2pkit.core.canonical import canonical
 from p2pkit.core.errors import LocalProtocolError
 from p2pkit.core.events import Event, Finished, Record
@@ -227,10 +229,12 @@ def _is_recent(index: int | slice, count: int) -> bool:
 
 
 def _digested(record: Record) -> bytes:
-    """Return what a digest covers; it is the same in versions without `is_empty`."""
+    """Return what a digest covers: not the fields that later versions have added."""
     if type(event := record.event) is not Finished:
         return canonical(record)
-    fields = [getattr(event, name) for name in event.__struct_fields__[:-1]]
+    *head, steps, error, _ = astuple(event)
+    requests = [["Step", *astuple(step)[:6]] for step in steps]
+    fields = [*head, requests, error]
     return canonical(["Record", record.at_s, record.node, ["Finished", *fields]])
 
 

@@ -1,6 +1,6 @@
 """Builds the tree of a path from its events: each hop's parent, and its depth.
 
-A depth is counted as in the story of a followed call, see ``calls/hops.py``.
+Hops are counted by the rule in ``core/hops.py``.
 """
 
 from collections.abc import Sequence
@@ -9,9 +9,6 @@ from typing import NamedTuple
 
 from p2pkit.core import Step
 from p2pkit.observe.epidemic import Receipt
-
-MAX_REACTION_S = 0.002
-"""On sockets, a request this long after every reply was sent by a timer."""
 
 
 class Link(NamedTuple):
@@ -28,10 +25,10 @@ def forwarder(step: Step, steps: Sequence[Step]) -> int | None:
 
     The origin cannot see when each peer got the request, so these steps share times.
     """
-    return next((other.peer for other in steps if _has_forwarded(other, step)), None)
+    return next((other.peer for other in steps if has_forwarded(other, step)), None)
 
 
-def _has_forwarded(earlier: Step, step: Step) -> bool:
+def has_forwarded(earlier: Step, step: Step) -> bool:
     return (
         earlier.asked_s == step.asked_s
         and earlier.ended_s == step.ended_s
@@ -41,45 +38,15 @@ def _has_forwarded(earlier: Step, step: Step) -> bool:
 
 
 def lookup_tree(steps: Sequence[Step]) -> list[Link]:
-    """Return the link of each request: it follows the reply on which it was sent."""
-    links: list[Link] = []
-    replaced = set[int]()  # the slow requests in whose place another was sent
-    ends_s = {step.ended_s for step in steps if step.outcome != "unanswered"}
-    is_virtual = any(step.asked_s in ends_s for step in steps)  # reacting takes no time
-    reaction_s = 0.0 if is_virtual else MAX_REACTION_S
-    for index, step in enumerate(steps):
-        if index and _has_forwarded(steps[index - 1], step):
-            links.append(Link(index, step.hop, is_forwarded=True))
-            continue
-        earlier = [n for n in range(index) if steps[n].asked_s < step.asked_s]
-        ended = [n for n in earlier if _has_ended(steps[n], step.asked_s)]
-        last = max(
-            ended,
-            key=lambda n: (
-                steps[n].ended_s,
-                links[n].depth,
-                step.peer in steps[n].returned,
-            ),
-            default=None,
+    """Return the link of each request, which has its parent."""
+    return [
+        Link(
+            step.parent or 0,
+            step.hop,
+            is_forwarded=index > 0 and has_forwarded(steps[index - 1], step),
         )
-        if last is None or steps[last].ended_s < step.asked_s - reaction_s:
-            slow = (n for n in earlier if n not in ended and n not in replaced)
-            if (first := next(slow, None)) is not None:
-                replaced.add(first)
-                links.append(links[first])
-                continue
-        if last is None:
-            links.append(Link(0, max(step.hop, 1)))
-        elif steps[last].outcome == "failed":  # it takes the place of that request
-            links.append(links[last])
-        else:  # an exchange with one peer is one hop
-            depth = links[last].depth + (steps[last].peer != step.peer)
-            links.append(Link(last + 1, depth))
-    return links
-
-
-def _has_ended(step: Step, by_s: float) -> bool:
-    return step.outcome != "unanswered" and step.ended_s <= by_s
+        for index, step in enumerate(steps)
+    ]
 
 
 def spread_tree(

@@ -18,7 +18,9 @@ from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 
 from p2pkit.core import Address, Finished, Id, P2PError, short
 from p2pkit.core.addresses import id_text
+from p2pkit.core.hops import last_answer
 from p2pkit.core.state import UNREADABLE, state_of
+from p2pkit.observe._old_steps import steps_of
 from p2pkit.observe.refusals import (
     NO_LOOKUP,
     NO_RING,
@@ -31,7 +33,6 @@ from p2pkit.observe.verdict import Verdict
 
 if TYPE_CHECKING:
     from p2pkit.observe.check import Watched
-
 
 T = TypeVar("T")
 
@@ -224,11 +225,13 @@ def owners(cluster: Watched, keys: Iterable[int], start: int = 0) -> Verdict:
 
 
 def hops(finished: Finished) -> int:
-    """Return the number of peers that answered a lookup, including the key's owner.
+    """Return the hops to the last peer that answered a lookup, as the key's owner does.
 
-    Each counts as one hop; a peer that did not answer is a timeout, not a hop.
+    A peer that did not answer is a timeout, not a hop.
     """
-    return sum(step.outcome == "answered" for step in finished.steps)
+    steps = steps_of(finished)
+    last = last_answer(steps)
+    return steps[last - 1].hop if last else 0
 
 
 def _check_positions(

@@ -38,10 +38,10 @@ from p2pkit.protocols.registry import named
 if TYPE_CHECKING:
     import networkx as nx
 
-FORMAT_VERSION = 4
+FORMAT_VERSION = 5
 """Version of run folders. 1 has no overlay, no calls and no version number; 2 has no
 sequence numbers in its calls, and abbreviates long values; up to 3, values have neither
-qualified type names nor field names."""
+qualified type names nor field names; up to 4, steps have no parents."""
 
 LAST_LEGACY_VERSION = 3
 """The last version that `LegacyReader` reads."""

@@ -72,10 +72,10 @@ def _route(done: Finished, distance: Distance) -> list[Step]:
         route.insert(0, step)
         earlier = [
             request
-            for request in answered
-            if request.hop < step.hop and step.peer in request.returned
+            for request in answered[: answered.index(step)]
+            if request.ended_s <= step.ended_s and step.peer in request.returned
         ]
-        step = max(earlier, key=lambda request: request.hop, default=None)
+        step = min(earlier, key=lambda request: request.ended_s, default=None)
     return route
 
 

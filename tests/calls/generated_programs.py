@@ -151,11 +151,10 @@ class Interpreter(Protocol):
         return start
 
     def _stamp(self, call, chain, target, *, is_answer=False):
-        """Note a message; a chain is its count of hops, and the last hop's ends."""
+        """Note a message; a chain holds its count of hops."""
         number = f"{call} {self._index}.{len(self._sent)};"
-        hops, *link = chain
-        if not is_answer and link != [self._index, target]:  # else the same exchange
-            chain = [hops + 1, self._index, target]
+        if not is_answer:
+            chain = [chain[0] + 1]
         self._sent.append((call, number, self._index, target, chain[0]))
         return call, number, chain
 

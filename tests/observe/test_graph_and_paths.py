@@ -18,11 +18,11 @@ LOOKUP = Finished(
     ok=True,
     began_s=10.0,
     steps=(
-        Step(1, 1, 10.0, 10.2, "answered", (3, 9)),
-        Step(2, 1, 10.0, 10.1, "answered", (3,)),
-        Step(7, 1, 10.0, 12.0, "failed"),
-        Step(3, 2, 10.2, 10.3, "answered", (9,)),
-        Step(9, 2, 10.4, 10.5, "answered"),
+        Step(1, 1, 10.0, 10.2, "answered", (3, 9), parent=0),
+        Step(2, 1, 10.0, 10.1, "answered", (3,), parent=0),
+        Step(7, 1, 10.0, 12.0, "failed", parent=0),
+        Step(3, 2, 10.2, 10.3, "answered", (9,), parent=2),
+        Step(9, 2, 10.4, 10.5, "answered", parent=1, is_result=True),
     ),
 )
 
@@ -78,6 +78,6 @@ def test_operations_are_counted_with_hops_and_failures():
 
     (row,) = paths.operations(trace, "lookup")
 
-    assert row["hops"] == 2  # peer 9 is nearest to 8
+    assert row["hops"] == 2  # peer 9 gave the result
     assert (row["asked"], row["failed"], row["took_ms"]) == (5, 1, 2000)
     assert paths.operations(trace, "put") == []

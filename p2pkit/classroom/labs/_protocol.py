@@ -24,9 +24,9 @@ from p2pkit.core import (
     Reply,
     Request,
     RequestTimeout,
-    Step,
     format_address,
 )
+from p2pkit.core.hops import RequestLog
 from p2pkit.core.rpc import Rpc
 from p2pkit.core.tasks import AsyncCall
 from p2pkit.harness.scenarios.student_protocol import ExaminedContext
@@ -96,26 +96,26 @@ class LabProtocol(Protocol):
         call.site = tasks.check_site(sys._getframe(2), verb)
         return call
 
-    def _trace_lookup(self, call: AsyncCall[Any], key: int) -> list[Step] | None:
-        """Tell pictures the key of the user's call; return the list for its steps."""
+    def _trace_lookup(self, call: AsyncCall[Any], key: int) -> RequestLog | None:
+        """Tell pictures the key of the user's call; return the log for its steps."""
         if self._is_examined:
             return None
         if (task := call.tasks.current) is not None:
-            path = task.path
+            path = task.path if task.has_steps else None
             while task.parent is not None:
                 task = task.parent
             task.target = task.target or key
             return path
-        steps: list[Step] = []
+        path = RequestLog()
         call.target = key
         call.began_s = self.ctx.now()
 
         def report(_: object) -> None:
-            call.steps = tuple(steps)
+            call.steps = tuple(path.steps)
             self.ctx.emit(call.event())
 
         call.add_done_callback(report)
-        return steps
+        return path
 
     # What differs from lab to lab.
 

@@ -10,7 +10,13 @@ from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import Future
 from typing import TYPE_CHECKING
 
-from p2pkit.cluster.telemetry.causes import SKIPPED, LogEntry, LogPart, identify
+from p2pkit.cluster.telemetry.causes import (
+    SKIPPED,
+    LogEntry,
+    LogPart,
+    classify,
+    identify,
+)
 from p2pkit.core.driver import framing_of
 from p2pkit.observe.capture.ring import Outgoing
 from p2pkit.protocols.registry import find_description
@@ -100,6 +106,6 @@ def _classify(run: ClusterRun, payload: bytes) -> tuple[str, bool | None]:
     try:
         message = run.wire_class.codec.decode(payload)
         kind = type(message).__name__
-        return kind, None if useful is None else bool(useful(message))
+        return kind, None if useful is None else classify(useful, message)
     except Exception:  # noqa: BLE001  # it must still be sent, whatever it breaks
         return kind, None

@@ -132,11 +132,12 @@ def unpack_record(row: Record | tuple[Any, ...]) -> Record:
     at_s, node, (number, verb, target, ok, began_s), step_rows, error, is_empty = row
     steps = []
     times_s: dict[float, float] = {}  # requests that are sent together share theirs
-    for peer, hop, asked_s, ended_s, outcome, returned in step_rows:
+    for peer, hop, asked_s, ended_s, outcome, returned, *rest in step_rows:
         asked_s = times_s.setdefault(asked_s, asked_s)
         ended_s = times_s.setdefault(ended_s, ended_s)
         ids = tuple(map(_shared, returned))
-        steps.append(Step(_shared(peer), hop, asked_s, ended_s, _shared(outcome), ids))
+        request = _shared(peer), hop, asked_s
+        steps.append(Step(*request, ended_s, _shared(outcome), ids, *rest))
     call = number, _shared(verb), _shared(target)
     event = Finished(*call, ok, began_s, tuple(steps), error, is_empty)
     return Record(at_s, _shared(node), event)

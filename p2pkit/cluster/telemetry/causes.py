@@ -74,6 +74,12 @@ Way = Literal[
 ]
 
 
+def classify(useful: Callable[[Any], object], message: Any) -> bool | None:
+    """Return whether a message is useful; None if a wrapper cannot see into it."""
+    verdict = useful(message)
+    return None if verdict is NotImplemented else bool(verdict)
+
+
 class LogEntry(Struct, gc=False):
     """One message or event at one node."""
 
@@ -315,7 +321,7 @@ class CauseLog:
         if (useful := self._useful_of(type(node.protocol))) is None:
             return None
         try:
-            return bool(useful(message))
+            return classify(useful, message)
         except Exception as error:  # noqa: BLE001  # a tap must not raise
             problem = Crashed.of(error).error
             note = f"Not classified: its Description.useful raised {problem}."

@@ -10,14 +10,13 @@ import msgspec
 
 from p2pkit.cluster.injection.kinds import FAULTS
 from p2pkit.cluster.injection.schedule import Step
-from p2pkit.core import Address, Counters, Finished, LabError, Tally, format_address
-from p2pkit.core.trace import select
+from p2pkit.core import Address, Counters, LabError, Tally, format_address
 from p2pkit.harness.checkers.coverage import Exposure
 from p2pkit.harness.checkers.failed_assertions import Failure
 from p2pkit.harness.checkers.judging import NO_STORM_CLAIM, NOT_STUCK_CLAIM
 from p2pkit.harness.faults.message_delays import DeliveryLog, DeliveryOverride
 from p2pkit.harness.trials.state_changes import Firing, State
-from p2pkit.observe import Snapshot, Trace
+from p2pkit.observe import Snapshot, Trace, paths
 from p2pkit.observe.calls import Call, Operations, shown
 from p2pkit.observe.frames import MessageTransit
 from p2pkit.observe.verdict import Outcome, Verdict
@@ -397,14 +396,11 @@ class Both(NamedTuple):
 
 
 def _hops(trace: Trace, verb: str) -> list[int]:
-    """Return the hop count of each operation that reports its steps."""
-    ended = (
-        record.event
-        for record in select(trace, Finished)
-        if isinstance(record.event, Finished)
-    )
-    reported = (event.steps for event in ended if event.verb == verb and event.steps)
-    return [max(step.hop for step in steps) for steps in reported]
+    """Return the hops to the result of each call for which the trace knows them."""
+    rows = paths.operations(trace, verb)
+    if not any(row["asked"] for row in rows):
+        return []
+    return [row["hops"] for row in rows if row["hops"] is not None]
 
 
 def _latencies_ms(calls: Iterable[Call], verb: str) -> list[float]:

@@ -23,7 +23,14 @@ from numpy.typing import NDArray
 from p2pkit.core import CaptureError
 from p2pkit.core._files import archive_format
 from p2pkit.observe.capture.contents import read_contents
-from p2pkit.observe.capture.pcapng import INTERFACE, NAMES, PACKET, RING_BLOCK, SECTION
+from p2pkit.observe.capture.pcapng import (
+    INTERFACE,
+    NAMES,
+    PACKET,
+    RING_BLOCK,
+    SECTION,
+    STATISTICS,
+)
 from p2pkit.observe.capture.ring import BLOCK_HEAD, BLOCK_HEAD_AT, PACKET_HEAD
 
 Bytes = NDArray[np.uint8]
@@ -52,6 +59,7 @@ class Records:
     # Host names from the file's name resolution blocks, by IP address
     names: dict[str, str] = field(default_factory=dict)
     damage: str = ""  # error message for any unreadable part; empty if there is none
+    dropped: int = 0  # packets that the file says its recorder has lost
 
     def __len__(self) -> int:
         return len(self.start)
@@ -239,6 +247,9 @@ NO_TIME = -1
 RESOLUTION = 9
 OFFSET = 14
 
+DROP_COUNTERS = 5, 7
+"""Statistics option codes: packets dropped by the interface, and by the system."""
+
 
 def read_pcapng(data: Bytes, name: str) -> Records:
     """Index the packets of a pcapng file called `name`.
@@ -269,6 +280,7 @@ def read_pcapng(data: Bytes, name: str) -> Records:
         links[part.interface],
         walk.names,
         walk.damage,
+        sum(walk.dropped.values()),
     )
 
 
@@ -323,6 +335,7 @@ class BlockParser:
         self.sections: list[tuple[int, int]] = []  # each one's range of interfaces
         self.names: dict[str, str] = {}
         self.damage = ""
+        self.dropped: dict[tuple[int, int], int] = {}  # by interface and counter
         # Runs of Enhanced Packet Blocks, each with its section, by byte order.
         self.packets: dict[str, list[tuple[Ints, int]]] = {
             order: [] for order in self.rows
@@ -592,11 +605,23 @@ def _read_names(walk: BlockParser, offset: int, length: int) -> None:
             walk.names.setdefault(socket.inet_ntop(family, value[:size]), name)
 
 
+def _read_statistics(walk: BlockParser, offset: int, length: int) -> None:
+    """Parse an Interface Statistics Block, whose counters replace earlier ones."""
+    if length < 24:
+        return
+    (interface,) = walk.field(offset + 8, "I")
+    for code, value in _options(walk, offset + 20, offset + length - 4):
+        if code in DROP_COUNTERS and len(value) == 8:
+            (count,) = struct.unpack(walk.order + "Q", value)
+            walk.dropped[walk.first_interface + interface, code] = count
+
+
 READERS: dict[int, Callable[[BlockParser, int, int], None]] = {
     INTERFACE: _read_interface,
     OLD_PACKET: _read_obsolete,
     SIMPLE_PACKET: _read_simple,
     NAMES: _read_names,
+    STATISTICS: _read_statistics,
 }
 
 

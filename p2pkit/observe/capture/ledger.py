@@ -220,9 +220,9 @@ class _LedgerBuilder:
 
     def caveats(self) -> str:
         """Return why the byte totals may not match; empty if they should."""
-        lost = self.note.balance.lost if self.note is not None else 0
-        damage = self.reading.records.damage
-        return damage or (f"the capture lost {lost:,} packets" if lost else "")
+        records = self.reading.records
+        lost = self.note.balance.lost if self.note is not None else records.dropped
+        return records.damage or (f"the capture lost {lost:,} packets" if lost else "")
 
     def message_lines(self) -> list[Line]:
         """Return one ledger line per message type, most payload bytes first."""

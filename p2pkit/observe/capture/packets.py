@@ -259,6 +259,8 @@ class Packets:
             )
         if self.damage:
             parts.append(self.damage)
+        if self.note is None and self.records.dropped:
+            parts.append(f"incomplete: its recorder dropped {self.records.dropped:,}")
         return f"<Packets: {'; '.join(parts)}>"
 
     def table(self) -> pd.DataFrame:

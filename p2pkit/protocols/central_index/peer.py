@@ -207,7 +207,9 @@ class Searches:
 
         def ended(_: Operation[list[Source]]) -> None:
             outcome = "failed" if search.error else "answered"
-            search.steps = (Step(index_id, 1, search.began_s, self.ctx.now(), outcome),)
+            search.steps = (
+                Step(index_id, 1, search.began_s, self.ctx.now(), outcome, parent=0),
+            )
             self.ctx.emit(search.event())
 
         search.then(ended)

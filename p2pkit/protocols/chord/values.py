@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from p2pkit.core import Contact, Id, Operation, P2PError, short
+from p2pkit.core.hops import continued
 from p2pkit.protocols.chord import messages as m
 from p2pkit.protocols.chord.lookup import Found, LookupFailed
 from p2pkit.protocols.chord.ring import ChordConfig, Ring
@@ -74,7 +75,7 @@ class Values:
         raw = self.chord.ring.pack(key)
 
         def found(end: Found) -> None:
-            operation.steps += end.steps
+            operation.steps = continued(operation.steps, end.steps)
             if end.owner is None or not self.chord.positions[0].joined:
                 again()
             else:
@@ -162,7 +163,11 @@ class Values:
             if len(replies) < len(holders) and not (held and len(got) > 1):
                 fetch(holders[len(replies)])
             elif held:
-                operation.finish(max(held)[1])
+                value = max(held)[1]
+                owners_reply = replies[owner]
+                if owners_reply is None or owners_reply.value != value:
+                    operation._result_step = 0  # the steps end at the owner
+                operation.finish(value)
             elif self.chord.peers.may_have_bypassed_holders(key, owner):
                 operation.fail(_HoldersSilent(key, self.config.id_bits))
             elif replies[owner] and self._is_confirmed(owner, others, len(got) > 1):

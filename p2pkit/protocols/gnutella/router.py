@@ -204,7 +204,9 @@ class Search(Operation[list[Hit]]):
     def on_hit(self, now_s: float, hit: QueryHit, hops: int) -> None:
         """Add the results from a servent that is `hops` links away."""
         servent = int.from_bytes(hit.servent, "big")
-        self._answers.append(Step(servent, hops, self.began_s, now_s, ANSWERED))
+        self._answers.append(
+            Step(servent, hops, self.began_s, now_s, ANSWERED, parent=0)
+        )
         for result in hit.results:
             known = (hit.servent, result.index)
             if known not in self._seen:
@@ -216,6 +218,7 @@ class Search(Operation[list[Hit]]):
 
     def end(self) -> None:
         self.steps = tuple(self._answers)
+        self._result_step = 1  # the first hit
         self.finish(self.hits)
 
 

@@ -165,13 +165,13 @@ class DisjointLookup(Lookup):
         self.owners: dict[int, Lookup] = {}  # querying path, by peer distance
         self.assigned = 0
 
-    def add(self, contacts: Iterable[Contact], hop: int = 1) -> None:
+    def add(self, contacts: Iterable[Contact]) -> None:
         """Distribute new candidates round-robin, each to one path."""
         for contact in contacts:
             gap = contact.id ^ self.target
             known = gap in self.owners or any(gap in path.order for path in self.paths)
             if not known:
-                self.paths[self.assigned % len(self.paths)].add([contact], hop)
+                self.paths[self.assigned % len(self.paths)].add([contact])
                 self.assigned += 1
 
     def step(self, now: float) -> list[Candidate]:
@@ -182,21 +182,25 @@ class DisjointLookup(Lookup):
             asked = path.step(now)
             self.owners |= {self._distance(peer): path for peer in asked}
             ask += asked
-        self.asked += ask
+        for peer in ask:
+            self._note_request(peer)
         self.done = all(path.done for path in self.paths)
         return ask
 
     def on_reply(self, peer: Candidate, named: Sequence[Contact], now: float) -> None:
         """Record a peer's response; only its lookup path gets the returned contacts."""
         self._path_of(peer).on_reply(peer, named, now)
+        self.trigger = peer.trigger.reply_to(peer.number)
 
     def on_slow(self, peer: Candidate) -> None:
         """Record that a peer is slow."""
         self._path_of(peer).on_slow(peer)
+        self.trigger = peer.trigger
 
     def on_failure(self, peer: Candidate, now: float) -> None:
         """Record that a peer timed out or refused."""
         self._path_of(peer).on_failure(peer, now)
+        self.trigger = peer.trigger
 
     def closest(self) -> list[Candidate]:
         """Return the k closest candidates that responded, closest first.

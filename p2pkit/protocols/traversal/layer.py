@@ -10,12 +10,14 @@ Read first: ``rendezvous.py``, ``punching.py``, ``paths.py``, ``relayed.py``.
 from __future__ import annotations
 
 from collections import deque
+from collections.abc import Callable
 from functools import partial
 from types import SimpleNamespace
 from typing import Any, ClassVar
 
 from p2pkit.core import (
     Address,
+    Codec,
     Contact,
     LocalProtocolError,
     Operation,
@@ -25,7 +27,9 @@ from p2pkit.core import (
 )
 from p2pkit.core.causes import node_of
 from p2pkit.core.context import BindContext
+from p2pkit.core.description import Description
 from p2pkit.core.driver import monotonic_of
+from p2pkit.protocols.registry import find_description
 from p2pkit.protocols.traversal import messages as m
 from p2pkit.protocols.traversal import stun
 from p2pkit.protocols.traversal.discovery import Discovered, Discovery
@@ -255,11 +259,25 @@ def traversing(kind: Any, config: m.TraversalConfig) -> type[TraversalWrapper]:
     if not config.rendezvous:
         reason = "nodes behind routers meet at a public one: name it as rendezvous"
         raise LocalProtocolError(reason)
+    codec = m.LayerCodec(kind.codec, config)
     body = {
         "_kind": kind,
         "_traversal": config,
-        "codec": m.LayerCodec(kind.codec, config),
+        "codec": codec,
         "Config": kind.Config,
         "choose_id": staticmethod(kind.choose_id),
     }
+    if useful := find_description(kind)[1].useful:
+        body["description"] = Description(useful=partial(_is_useful, useful, codec))
     return type(kind.__name__, (TraversalWrapper,), body)
+
+
+def _is_useful(useful: Callable[[Any], object], codec: Codec, message: Any) -> object:
+    """Return what the wrapped protocol says of a message, even inside a relay's."""
+    if isinstance(message, stun.Stun) and (data := message.get(Attribute.DATA)):
+        message = codec.decode(data)
+    if isinstance(message, m.Segment) and message.data:
+        return NotImplemented  # bytes of a stream, which need not be one message
+    if isinstance(message, (*CONTROL_MESSAGES, m.Punch, m.Segment, m.StreamReset)):
+        return False
+    return useful(message)

@@ -35,9 +35,9 @@ from p2pkit.core import (
     Operation,
     RequestTimeout,
     Rng,
-    Step,
     brief,
 )
+from p2pkit.core.hops import RequestLog
 from p2pkit.core.tasks import AsyncCall
 
 OnAnswer = Callable[[Any], None]
@@ -234,7 +234,7 @@ class KademliaProtocol(LabProtocol):
     # Internals.
 
     def __start_lookup(
-        self, target: int, then: OnEnd, for_value: bool, steps: list[Step] | None = None
+        self, target: int, then: OnEnd, for_value: bool, steps: RequestLog | None = None
     ) -> bool:
         """Start a lookup, and return whether this class has lookups yet."""
         walk = self.new_lookup(target)
@@ -355,7 +355,7 @@ class _LookupDriver:
         target: int,
         then: OnEnd,
         for_value: bool,
-        steps: list[Step] | None,
+        steps: RequestLog | None,
     ) -> None:
         node._running_lookups[target] += 1
         self.node = node

@@ -16,6 +16,7 @@ from msgspec import Meta, msgpack
 
 from p2pkit import core
 from p2pkit.core import Address, Context, Edge, Operation, Step, format_address
+from p2pkit.core.hops import forwarded_steps
 from p2pkit.protocols.rumor.messages import Tell, require_bytes, rumor_id
 from p2pkit.systems.privacy.protocol import layers
 from p2pkit.systems.privacy.protocol.diffusion import Diffusion, DiffusionConfig
@@ -198,11 +199,7 @@ class Onion(Diffusion):
     def _trace_steps(self, hops: list[Address], began_s: float) -> tuple[Step, ...]:
         """Return a circuit's trace steps; the sender cannot time individual hops."""
         ids = tuple(self.choose_id(self.ctx.rng, address, None) for address in hops)
-        now_s = self.ctx.now()  # equal times mark the steps as one forwarded request
-        return tuple(
-            Step(node_id, hop, began_s, now_s, "answered", ids[hop : hop + 1])
-            for hop, node_id in enumerate(ids, start=1)
-        )
+        return tuple(forwarded_steps(ids, began_s, self.ctx.now()))
 
     def _relays(self) -> list[Address]:
         if (known := len(self.directory.keys)) < self.min_contacts:
