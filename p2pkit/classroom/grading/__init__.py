@@ -6,7 +6,8 @@
 - Choosing one: ``assignments``, ``times``, ``worksheets``, ``choosing``.
 - Extracting code: ``notebooks``, ``syntax``, ``restoring``, ``slicing``, ``loading``;
   ``kernel`` does it for the checks in a student's notebook.
-- Automatic points: ``grader``, ``results``, ``batch``; ``visible`` and ``confine``.
+- Automatic points: ``grader``, ``results``, ``signs``, ``pythons``, ``batch``;
+  ``visible`` and ``confine``.
 - Final points: ``settings``, ``extensions``, ``overrides``, ``bindings``,
   ``gradebook``, ``folder``.
 - Output: ``outputs``, ``report``, ``feedback``, ``review``, ``spreadsheets``,

@@ -1,9 +1,9 @@
 """Which lab's assignment a download is from.
 
 A student may send one lab's notebook to another lab's assignment, which must change no
-grade. A download's lab is evident if the settings tie it to one, or if all notebooks in
-it are of one lab. Otherwise the teacher names it. Downloads that share an upload are of
-one assignment, so one answer holds for them all.
+grade. A download's lab is evident if the settings tie it to one, or if it is the only
+lab of which most submitters have a notebook. Otherwise the teacher names it. Downloads
+that share an upload are of one assignment, so one answer holds for them all.
 """
 
 import re
@@ -22,7 +22,7 @@ from p2pkit.classroom.grading.times import upload_number
 from p2pkit.classroom.lab_files.tables import plain_word
 
 MIXED = (
-    "{} holds notebooks of {}, so their grades are withheld; name the lab of its "
+    "{} holds notebooks of {}, so {}; name the lab of its "
     "assignment: grade it with --assignment LAB"
 )
 
@@ -101,10 +101,22 @@ class Assignments:
             if self._is_accepted(attempt, sighting)
         )
 
+    def sent_to(self, attempt: Attempt) -> set[str]:
+        """Return the labs of the other assignments to which a notebook was sent."""
+        downloads = self._downloads_of[attempt.id] & self._labs.keys()
+        labs = (self._labs[id_] for id_ in downloads)
+        return set[str]().union(*(slugs for slugs in labs if attempt.lab not in slugs))
+
     def questions_on(self, attempts: Iterable[Attempt]) -> list[str]:
-        """Return the questions about these attempts' downloads that mix labs."""
+        """Return the questions about these attempts' downloads of an unknown lab."""
         ids = {id_ for attempt in attempts for id_ in self._downloads_of[attempt.id]}
-        return sorted({self._mixed[id_] for id_ in ids if id_ in self._mixed})
+        return sorted(
+            {
+                self._mixed[id_]
+                for id_ in ids & self._mixed.keys()
+                if not self._labs[id_]
+            }
+        )
 
     def rivalry(self, counts: Attempt, others: Iterable[Attempt]) -> str:
         """Return a question if the attempt may replace another assignment's attempt."""
@@ -145,7 +157,7 @@ class Assignments:
         return labs
 
     def _evident_labs(self, id_: str, same: list[str]) -> set[str]:
-        """Return the only lab in an assignment's downloads; else note a question."""
+        """Return the lab of an assignment's downloads; ask if they hold several."""
         if any(other in self._old for other in same):
             return self._old.labs(same)
         downloads = (self.downloads[other] for other in same)
@@ -154,8 +166,21 @@ class Assignments:
         )
         if len(fullest.holds) == 1:
             return {*fullest.holds}
-        self._mixed[id_] = MIXED.format(fullest.name, " and ".join(fullest.holds))
-        return set()
+        submitters = defaultdict(set)
+        for attempt, sighting in (
+            file for other in same for file in self._files[other]
+        ):
+            submitters[attempt.lab].add(sighting.label.text)
+        half = len(set[str]().union(*submitters.values())) / 2
+        common = [slug for slug in submitters if len(submitters[slug]) > half]
+        is_evident = len(common) == 1
+        effect = (
+            f"only {common[0]} is graded" if is_evident else "their grades are withheld"
+        )
+        self._mixed[id_] = MIXED.format(
+            fullest.name, " and ".join(fullest.holds), effect
+        )
+        return {*common} if is_evident else set()
 
     def _uploads(self, id_: str) -> set[tuple[str, str]]:
         """Return a download's uploads whose names are specific to one assignment."""

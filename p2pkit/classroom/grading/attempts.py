@@ -36,11 +36,12 @@ class Sighting(msgspec.Struct, frozen=True, order=True):
     dated: str = ""  # a date from the download that no student's archive set
     download: str = ""  # see `download_id`; empty if it is from no platform
     worksheet_s: float = 0.0  # when the worksheet that gave `when` was saved
-    rivals: tuple[str, ...] = ()  # different notebooks that it beat only by its name
+    rivals: tuple[str, ...] = ()  # stored only: the notebooks that it beat by its name
     # Of a submission with several notebooks: how many of them have a better name, and
     # if any has, the SHA-256 of the first; see `spares`
     place: int = 0
     beside: str = ""
+    is_unread: bool = False  # whether it is no notebook, such as a PDF file
 
 
 class Attempt(msgspec.Struct, frozen=True):
@@ -63,6 +64,10 @@ class Attempt(msgspec.Struct, frozen=True):
         return len(self.students) == 1 and not self.is_group
 
     @property
+    def is_unread(self) -> bool:
+        return self.sightings[-1].is_unread
+
+    @property
     def label(self) -> Label:
         return self.sightings[-1].label
 
@@ -79,9 +84,13 @@ class Attempt(msgspec.Struct, frozen=True):
 
 def download_id(files: Iterable[tuple[Attempt, Sighting]]) -> str:
     """Return a hash of a download's contents; its copies have the same hash."""
+    files = [*files]
+    notebooks = [
+        file for file in files if not file[1].is_unread
+    ]  # stored ids hash these
     entries = {
         (sighting.label.entry, sighting.dated, attempt.lab, attempt.content)
-        for attempt, sighting in files
+        for attempt, sighting in notebooks or files
     }
     return digest(ascii(sorted(entries)).encode())[:12]
 

@@ -23,8 +23,10 @@ from msgspec import structs
 
 from p2pkit.classroom.grading import notebooks
 from p2pkit.classroom.grading.grader import Grader, Policy, key_of, refused_result
+from p2pkit.classroom.grading.migration import with_signs
 from p2pkit.classroom.grading.notebooks import Submission, Unreadable
 from p2pkit.classroom.grading.results import Record, Store
+from p2pkit.classroom.grading.signs import NotUnicode, Sign
 from p2pkit.classroom.grading.visible import run_visible
 from p2pkit.classroom.lab_files.release import Course
 from p2pkit.classroom.sandbox.sandbox import SandboxUnavailable
@@ -46,7 +48,6 @@ NOT_UNICODE = (
     "it is not a notebook in UTF-8: save it in Jupyter, or as UTF-8 in a text editor, "
     "and submit it again"
 )
-"""Ledgers store this text, and `_was_accepted` recognizes it."""
 
 
 class Task(msgspec.Struct, frozen=True):
@@ -219,7 +220,7 @@ class Batch:
         except Unreadable as error:
             return Outcome(submission, _refusal(task, b"", str(error)))
         if not notebooks.is_unicode(data) and not _was_accepted(task):
-            return Outcome(submission, _refusal(task, data, NOT_UNICODE))
+            return Outcome(submission, _refusal(task, data, NOT_UNICODE, NotUnicode()))
         key = task.key(data)
         record = None if self.fresh else Store(task.store).get(submission, key)
         is_this_file = record and record.result.content == notebooks.digest(data)
@@ -283,9 +284,9 @@ class Batch:
 def _was_accepted(task: Task) -> bool:
     """Return whether a file in a code page has a result from before their refusal."""
     record = Store(task.store).latest(task.submission)
-    return record is not None and record.result.refused != NOT_UNICODE
+    return record is not None and not with_signs(record).result.has(NotUnicode)
 
 
-def _refusal(task: Task, data: bytes, why: str) -> Record:
+def _refusal(task: Task, data: bytes, why: str, *signs: Sign) -> Record:
     points = Course(task.course).lab(task.submission.slug).points
-    return Record("", refused_result(task.submission, data, why, points))
+    return Record("", refused_result(task.submission, data, why, points, *signs))

@@ -10,6 +10,7 @@ from __future__ import annotations
 import time
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from enum import Enum
 from math import inf
 from pathlib import Path
 from typing import Any, NamedTuple, TypeVar
@@ -48,11 +49,6 @@ SEVERAL_MARKED = 'several attempts are marked "counts" under [attempts]; keep on
 
 SETTLE = 'to confirm or change this, mark an attempt "counts" under [attempts]'
 
-# Guesses against which there is no evidence
-BY_NAME = "was chosen by its name over"
-NEWEST_FILE = "submission times are missing or equal, so the newest file counts"
-NEWEST_DOWNLOAD = "no worksheet has its time, so the file in the newest download counts"
-
 DISPUTED = (
     "exports of the same date disagree on the members of the submission; grade a new "
     "export, or list the members in --names"
@@ -69,6 +65,23 @@ PARTNERS_DIFFER = (
 )
 
 
+class Guess(Enum):
+    """A way to choose an attempt against which there is no evidence."""
+
+    BY_NAME = "was chosen by its name over"
+    NEWEST_FILE = "submission times are missing or equal, so the newest file counts"
+    NEWEST_DOWNLOAD = (
+        "no worksheet has its time, so the file in the newest download counts"
+    )
+
+
+class Assumption(NamedTuple):
+    """A way in which an attempt counts on incomplete evidence."""
+
+    text: str
+    guess: Guess | None = None  # None if there is a sign that another attempt counts
+
+
 class History(NamedTuple):
     """The attempts of one student at one lab."""
 
@@ -80,10 +93,16 @@ class History(NamedTuple):
     is_own: bool = True  # false if it counts through a partner or a group
     candidates: tuple[Attempt, ...] = ()  # the one that counts, or those that may
     spares: tuple[Attempt, ...] = ()  # the other notebooks of the same submissions
+    assumptions: tuple[Assumption, ...] = ()
+
+    @property
+    def assumed(self) -> str:
+        texts = [assumption.text for assumption in self.assumptions]
+        return "; ".join([*texts, SETTLE]) if texts else ""
 
     @property
     def doubt(self) -> str:
-        return "; ".join(self.doubts)
+        return "; ".join(filter(None, [*self.doubts, self.assumed]))
 
     def submission(self, student: str, path: Path) -> Submission:
         return Submission(path, student, self.attempts[0].lab, self.team)
@@ -143,9 +162,17 @@ class Chooser:
         self._spellings: dict[str, str] = {}
         self._exported: dict[str, float] = defaultdict(float)  # the newest, by lab
         chosen = settings.attempts.keys() - self.ignored_ids
-        standing, spares = split_spares(self.attempts, chosen, self.ignored_ids)
+        standing, spares, self._beaten = split_spares(
+            self.attempts, chosen, self.ignored_ids
+        )
         self._find_uploads(standing)
         self._group_by_student()
+        # By lab, the notebooks of other labs that were sent to its assignment
+        self._strays: dict[str, list[Attempt]] = defaultdict(list)
+        for attempt in self.paired:
+            if attempt.id not in settings.attempts:
+                for slug in self.assignments.sent_to(attempt):
+                    self._strays[slug].append(attempt)
         self.histories: dict[tuple[str, str], History] = {}
         for (student, slug), group in self._groups.items():
             self._add(student, slug, self._pool(group))
@@ -180,7 +207,7 @@ class Chooser:
         return max([0.0, *times, *(date for date in dates if date <= time.time())])
 
     def unread(self) -> set[tuple[str, str]]:
-        """Return the students and labs with a time in the worksheet, but no attempt."""
+        """Return the students and labs that have a submission, but no attempt."""
         # A worksheet that gives no attempt a time may be another assignment's.
         labs = {
             attempt.lab
@@ -188,7 +215,12 @@ class Chooser:
             if self.register.time_of(attempt.label, attempt.students, attempt.lab)
             and self.assignments.accepted(attempt)
         }
-        listed: set[tuple[str, str]] = set()
+        listed = {
+            (self.spelling(student), slug)
+            for slug, strays in self._strays.items()
+            for stray in strays
+            for student in stray.students
+        }
         for lab in labs:
             labels = (attempt.label for attempt in self.paired if attempt.lab == lab)
             others = self.register.other_submitters(labels, lab)
@@ -299,6 +331,7 @@ class Chooser:
             team=_team(counts, evidence),
             is_own=counts.is_own,
             candidates=tuple(candidates),
+            assumptions=() if pool.is_marked else (*self._assumptions(counts, pool),),
         )
 
     def _doubts(
@@ -314,9 +347,6 @@ class Chooser:
             if _have_different_files(pool.eligible):
                 yield "of the marked attempts, the student's own counts"
             return
-        accepted = _with_work(pool.eligible)
-        if assumed := [*self._assumptions(counts, pool.competing, accepted)]:
-            yield "; ".join([*assumed, SETTLE])
         if remark := self.worksheets.remark(counts, self._uploads(evidence)):
             yield remark
         yield from _regroupings(pool.eligible)
@@ -359,16 +389,35 @@ class Chooser:
             return UNDECIDED
         return f"{UNDECIDED}, or grade the earlier download again"
 
-    def _assumptions(
-        self, counts: Attempt, compared: list[Attempt], accepted: list[Attempt]
-    ) -> Iterator[str]:
-        """Yield each way in which an attempt counts on incomplete evidence.
-
-        `accepted` are the attempts at the lab's assignment, and `compared` those of
-        them that were compared by time.
-        """
+    def _assumptions(self, counts: Attempt, pool: _Pool) -> Iterator[Assumption]:
+        compared = pool.competing
+        others = [
+            other
+            for other in _with_work(pool.eligible)
+            if other.content != counts.content
+        ]
+        rivals = [attempt for attempt in others if attempt in compared]
         last = self._last(counts)
-        others = [attempt for attempt in accepted if attempt.content != counts.content]
+        unordered = [upload.attempt for upload in self._unsurpassed(compared)]
+        if _have_different_files(unordered):
+            yield Assumption(Guess.NEWEST_FILE.value, Guess.NEWEST_FILE)
+            for rival in rivals:
+                if not self._last(rival).time and self._last_seen(rival) > last.date:
+                    why = "was seen again later, and may be a resubmission"
+                    yield Assumption(f"{rival.id} {why}")
+        elif rivals and last.time and last.time.earliest == -inf:
+            yield Assumption(Guess.NEWEST_DOWNLOAD.value, Guess.NEWEST_DOWNLOAD)
+        if names := ", ".join(sorted(self._beaten[counts.id])):
+            text = f"{counts.path.name} {Guess.BY_NAME.value} {names}"
+            yield Assumption(text, Guess.BY_NAME)
+        yield from map(Assumption, self._objections(counts, compared, others))
+        yield from map(Assumption, self._other_uploads(counts))
+
+    def _objections(
+        self, counts: Attempt, compared: list[Attempt], others: list[Attempt]
+    ) -> Iterator[str]:
+        """Yield the signs that one of the `others` should count."""
+        last = self._last(counts)
         rivals = [attempt for attempt in others if attempt in compared]
         if any(
             (last.time and last.precedes(self._last(attempt)))
@@ -376,7 +425,10 @@ class Chooser:
             for attempt in others
         ):
             yield "an earlier attempt counts, as the student's own or the active one"
-        yield from self._assumed_order(counts, compared, rivals)
+        for rival in rivals:
+            is_seen_later = self._last_seen(rival) > self._last_seen(counts)
+            if is_seen_later and 0 < _number(rival) < _number(counts):
+                yield f"{rival.id} has a lower number, but is in a newer download"
         if any({*attempt.students} != {*counts.students} for attempt in compared):
             yield "the student is in several teams, and the latest attempt counts"
         exported = self._export_date(counts)
@@ -384,27 +436,17 @@ class Chooser:
             yield "exports with the same date differ; the latest submission counts"
         if counts.label.people and exported < self._exported[counts.lab]:
             yield "it counts although Gradescope's newest export does not have it"
-        yield from _assumed_file(counts)
 
-    def _assumed_order(
-        self, counts: Attempt, compared: list[Attempt], rivals: list[Attempt]
-    ) -> Iterator[str]:
+    def _other_uploads(self, counts: Attempt) -> Iterator[str]:
+        """Yield what a download says against the upload that counts."""
         last = self._last(counts)
-        if _have_different_files(
-            upload.attempt for upload in self._unsurpassed(compared)
-        ):
-            yield NEWEST_FILE
-            for rival in rivals:
-                if not self._last(rival).time and self._last_seen(rival) > last.date:
-                    yield f"{rival.id} was seen again later, and may be a resubmission"
-        elif rivals and last.time and last.time.earliest == -inf:
-            yield NEWEST_DOWNLOAD
-        for rival in rivals:
-            is_seen_later = self._last_seen(rival) > self._last_seen(counts)
-            if is_seen_later and 0 < _number(rival) < _number(counts):
-                yield (
-                    f"{rival.id} has a lower upload number, but is in a newer download"
-                )
+        same = [seen for seen in counts.sightings if upload_number(seen) == last.number]
+        if last.is_late and not all(seen.label.is_late for seen in same):
+            yield "only some downloads mark it LATE, so it is late without late_days"
+        for stray in self._strays[counts.lab]:
+            is_theirs = not {*stray.students}.isdisjoint(counts.students)
+            if is_theirs and _came_after(self._last(stray), last):
+                yield f"a later upload, {stray.path.name}, is a notebook of {stray.lab}"
 
     def _evidence(self, student: str, slug: str) -> list[Attempt]:
         """Return a student's attempts at a lab's own assignment, whatever their marks.
@@ -425,19 +467,27 @@ class Chooser:
         ]
 
     def _share(self, slug: str, pair: Sequence[str]) -> None:
-        """Give a pair's work to each partner who submitted none."""
+        """Give a pair's work to each partner who submitted no work of their own."""
         histories = self.histories
-        handed = [
-            histories[student, slug] for student in pair if (student, slug) in histories
+        submitted = {
+            student: histories[student, slug]
+            for student in pair
+            if (student, slug) in histories
+        }
+        authors = [
+            student for student in submitted if self._has_work(submitted[student])
         ]
+        handed = [submitted[student] for student in authors or submitted]
         if not handed:
             return
         shared = handed[0]._replace(is_own=False)
         files = {history.counts and history.counts.content for history in handed}
         if shared.counts and len(files) > 1:
-            shared = shared._replace(doubts=(PARTNERS_DIFFER,))
+            shared = shared._replace(doubts=(PARTNERS_DIFFER,), assumptions=())
         for student in pair:
-            history = histories.get((student, slug), shared)
+            history = submitted.get(student, shared)
+            if authors and not self._has_work(history):
+                history = shared._replace(spares=(*shared.spares, *history.attempts))
             team = tuple(sorted({*pair, *history.team}))
             upload = history.upload
             for partner in pair:
@@ -445,6 +495,12 @@ class Chooser:
                 if upload and history.counts not in evidence:
                     upload = first_upload(upload, self._uploads(evidence))
             histories[student, slug] = history._replace(team=team, upload=upload)
+
+    def _has_work(self, history: History) -> bool:
+        counts = history.counts
+        return (
+            not (counts and counts.is_untouched) or counts.id in self.settings.attempts
+        )
 
     def _unassign(self, attempt: Attempt, why: str) -> None:
         self.open_labs.add(attempt.lab)
@@ -479,10 +535,11 @@ class Chooser:
         return max((unix_time(date, self.settings) for date in dates), default=0.0)
 
 
-def is_uncontested(doubt: str) -> bool:
-    """Return whether a doubt is a guess, without any sign of a later attempt."""
-    guesses = NEWEST_FILE, NEWEST_DOWNLOAD, SETTLE
-    return all(part in guesses or BY_NAME in part for part in doubt.split("; "))
+def _came_after(upload: Upload, other: Upload) -> bool:
+    """Return whether an upload is of a later submission; Canvas numbers each file."""
+    downloads = {seen.download for seen in upload.attempt.sightings}
+    is_together = any(seen.download in downloads for seen in other.attempt.sightings)
+    return other.precedes(upload) and not (upload.number and is_together)
 
 
 def _undecided(pool: _Pool, candidates: list[Attempt], *doubts: str) -> History:
@@ -527,20 +584,6 @@ def _team(counts: Attempt, evidence: list[Attempt]) -> tuple[str, ...]:
             ):
                 members = attempt.students
     return tuple(sorted(members)) if len(members) > 1 else ()
-
-
-def _assumed_file(counts: Attempt) -> Iterator[str]:
-    sightings = counts.sightings
-    if names := ", ".join(
-        sorted({name for sighting in sightings for name in sighting.rivals})
-    ):
-        yield f"{counts.path.name} {BY_NAME} {names}"
-    late = [upload_number(sighting) for sighting in sightings if sighting.label.is_late]
-    unmarked = [
-        upload_number(sighting) for sighting in sightings if not sighting.label.is_late
-    ]
-    if late and unmarked and min(late) <= max(unmarked):
-        yield "only some downloads mark it LATE, so it is late without late_days"
 
 
 def _regroupings(attempts: list[Attempt]) -> list[str]:

@@ -15,15 +15,15 @@ from p2pkit.classroom.grading.bindings import NO_HISTORY, Bindings
 from p2pkit.classroom.grading.choosing import Chooser, History
 from p2pkit.classroom.grading.doubts import withheld
 from p2pkit.classroom.grading.gradebook import Entry, Grade, grade_of
-from p2pkit.classroom.grading.grader import needs_personal
 from p2pkit.classroom.grading.ledger import Ledger
 from p2pkit.classroom.grading.notebooks import Submission
 from p2pkit.classroom.grading.overrides import Override, Overrides
 from p2pkit.classroom.grading.platforms import parse_time
-from p2pkit.classroom.grading.questions import INTERRUPTED, Questions
-from p2pkit.classroom.grading.register import Register
+from p2pkit.classroom.grading.questions import Questions
+from p2pkit.classroom.grading.register import HOURS_LATE, Register
 from p2pkit.classroom.grading.results import Record, Result
 from p2pkit.classroom.grading.settings import Pairs, Reason, Settings
+from p2pkit.classroom.grading.signs import NeedsPersonal
 from p2pkit.classroom.grading.times import UNKNOWN, Upload
 from p2pkit.classroom.lab_files.release import Course
 from p2pkit.core import LabError
@@ -31,6 +31,13 @@ from p2pkit.core import LabError
 NOT_RUN = "not graded yet: run p2pkit grade without --lab; it needs no download"
 
 NO_FILE = "not graded yet: run p2pkit grade with its download"
+
+NO_NOTEBOOK = (
+    "the upload is no notebook of this lab; grade the student's notebook, enter the "
+    'final points, or mark the upload "ignore" under [attempts]'
+)
+
+NO_SECONDS = "the penalty depends on the seconds, which Moodle omits; accept the minute"
 
 UNGRADED = NOT_RUN, NO_FILE
 
@@ -74,11 +81,11 @@ class GradesFolder:
         earlier = {
             str(home / path): texts for path, texts in ledger.index.remarks.items()
         }
-        unread = {path: [f"{path}: {INTERRUPTED}"] for path in remarks}
+        unfinished = {str(home / path) for path in ledger.index.interrupted}
         ids = self.register.roster.ids if self.register.roster else ()
         ledger.save_index(
             overrides=self.bindings.made_for,
-            remarks=earlier | unread,
+            interrupted=tuple(sorted({*unfinished, *remarks})),
             downloads=ledger.index.downloads | dict(downloads),
             students=tuple(sorted({*ledger.index.students, *ids})),
         )
@@ -89,7 +96,12 @@ class GradesFolder:
                 path.removeprefix(f"{home}{os.sep}"): texts
                 for path, texts in (earlier | remarks).items()
                 if texts and Path(path).exists()
-            }
+            },
+            interrupted=tuple(
+                path.removeprefix(f"{home}{os.sep}")
+                for path in sorted(unfinished - remarks.keys())
+                if Path(path).exists()
+            ),
         )
         self._choose(self.bindings.made_for)
         self._store_choices()
@@ -127,7 +139,7 @@ class GradesFolder:
                 work = history.submission(student, path)
                 is_named = any(attempt.id in ids for attempt in history.attempts)
                 record = self.ledger.record(counts, work)
-                is_refused = record and needs_personal(record.result)
+                is_refused = record and record.result.has(NeedsPersonal)
                 # A run that ends before `add` leaves a record without its rules.
                 is_done = record and record.rules
                 if is_named or not is_done or (is_refused and self.settings.personal):
@@ -203,7 +215,9 @@ class GradesFolder:
         counts = history.counts
         upload = history.upload
         record = None
-        if counts:
+        if counts and counts.is_unread:
+            why = f"{counts.path.name}: {NO_NOTEBOOK}"
+        elif counts:
             why = NOT_RUN if self.ledger.has_file(counts) else NO_FILE
             record = self.ledger.record(counts, history.submission(student, Path()))
         elif history.doubt:
@@ -229,6 +243,10 @@ class GradesFolder:
         entry = structs.replace(
             entry, label=label, time=upload.time, time_doubt=unreadable or upload.doubt
         )
+        status = self.register.status_of(counts.label, counts.students, slug)
+        if is_exact and upload.time and HOURS_LATE.search(status):
+            minute = upload.time._replace(latest=upload.time.latest + 59)
+            entry = structs.replace(entry, time=minute, time_doubt=NO_SECONDS)
         return entry if self.settings.timezone else self._without_zone(entry, upload)
 
     def _without_zone(self, entry: Entry, upload: Upload) -> Entry:
@@ -237,7 +255,7 @@ class GradesFolder:
         dates = self.settings.due_dates(slug, entry.team or [student])
         dates += [parse_time(sighting.when) for sighting in upload.attempt.sightings]
         has_zone = {date.tzinfo is not None for date in dates if date}
-        if upload.doubt and upload.time and upload.time.latest == upload.date:
+        if upload.doubt and upload.time and upload.time.latest >= upload.date > 0:
             has_zone.add(True)  # the date of a download
         return structs.replace(
             entry, needs_zone=len(has_zone) > 1, is_wall_time=has_zone == {False}

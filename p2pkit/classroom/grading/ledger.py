@@ -19,10 +19,12 @@ from msgspec import structs
 
 from p2pkit.classroom.grading.attempts import Attempt, Download, merged
 from p2pkit.classroom.grading.migration import (
+    INTERRUPTED,
     OldAttempt,
     OldEntry,
     upgraded,
     with_listed_times,
+    with_signs,
 )
 from p2pkit.classroom.grading.notebooks import Submission, Unreadable, content, digest
 from p2pkit.classroom.grading.results import (
@@ -35,7 +37,7 @@ from p2pkit.classroom.grading.settings import Pairs
 from p2pkit.core import LabError
 from p2pkit.core._files import replace_file
 
-VERSION = 2
+VERSION = 3
 
 RESTORE = (
     "restore it from a backup, with the output folder's *-path.txt and other text "
@@ -56,6 +58,7 @@ class Index(msgspec.Struct):
     undecided_times: dict[str, tuple[str, ...]] = {}
     remarks: dict[str, list[str]] = {}  # by download, the files that are no attempts
     extensions: dict[str, dict[str, str]] = {}  # from Moodle, by lab and student
+    interrupted: tuple[str, ...] = ()  # the downloads that were read only in part
 
 
 class Ledger:
@@ -77,6 +80,10 @@ class Ledger:
             reason = f"{self.folder} was written by a newer p2pkit: upgrade this one"
             raise LabError(reason)
         self._read_attempts()
+        for path, remarks in [*self.index.remarks.items()]:
+            if any(remark.endswith(INTERRUPTED) for remark in remarks):
+                self.index.interrupted += (path,)
+                del self.index.remarks[path]
 
     @property
     def students(self) -> set[str]:
@@ -87,7 +94,7 @@ class Ledger:
 
     def add(self, attempt: Attempt) -> None:
         """Store an attempt from a download, with its file; repair a damaged copy."""
-        if not self._is_intact(attempt):
+        if not (attempt.is_unread or self._is_intact(attempt)):
             with suppress(Unreadable):  # grading it reports why
                 data = content(attempt.path)
                 copy = self._copy(attempt)
@@ -125,11 +132,11 @@ class Ledger:
         return bool(is_unreadable) or self._copy(attempt).exists()
 
     def file(self, attempt: Attempt) -> Path | None:
-        """Return the path to grade; None if only a result is known.
+        """Return the path to grade; None if there is no notebook, or only its result.
 
         Raises `LabError` if the stored copy is not the submitted file.
         """
-        if not self.has_file(attempt):
+        if attempt.is_unread or not self.has_file(attempt):
             return None
         if not attempt.content:
             return attempt.path
@@ -153,7 +160,7 @@ class Ledger:
         record = _read(path, Record) if path.is_file() else self._migrated.get(path)
         if record and attempt.content not in ("", record.result.content):
             return None
-        return record
+        return record and with_signs(record)
 
     def orphans(self) -> list[Path]:
         """Return the stored notebooks whose attempt is missing."""

@@ -1,9 +1,11 @@
 """Read the output folders of earlier releases, so that they give the same grades.
 
 The first releases had no ledger, only results. A ledger of version 1 had no records of
-downloads: its sightings held each download's dates and a vote on its lab.
+downloads: its sightings held each download's dates and a vote on its lab. Up to version
+2, the reasons for a doubt were stored only as sentences.
 """
 
+import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import datetime
@@ -14,14 +16,49 @@ from typing import NamedTuple
 import msgspec
 from msgspec import structs
 
+from p2pkit.classroom.grading import signs
 from p2pkit.classroom.grading.attempts import Attempt, Download, Sighting, download_id
 from p2pkit.classroom.grading.platforms import Label
+from p2pkit.classroom.grading.pythons import VERSION_ERROR, lost_to_errors
 from p2pkit.classroom.grading.results import Record
 from p2pkit.classroom.grading.settings import Settings
 from p2pkit.classroom.grading.times import MAX_ZONE_OFFSET_S, unix_time
 
 NO_DATE_S = 347_155_200
 """The start of 1981 in Unix time; a zip file without dates has 1980."""
+
+INTERRUPTED = ": reading it was interrupted, so attempts may be missing; grade it again"
+"""The end of the remark with which version 2 marked a download that was half read."""
+
+SIGNS: dict[str, signs.Sign] = {
+    "this notebook was released for another student": signs.WrongTicket(),
+    "this notebook is of an edited lab": signs.OtherExercises(),
+    "this notebook shows other checks or points": signs.OtherPoints(),
+    "it is the personal notebook of": signs.NeedsPersonal(),
+    "it is not a notebook in UTF-8": signs.NotUnicode(),
+}
+"""How the stored notes and refusals begin; these texts must never change."""
+
+
+def with_signs(record: Record) -> Record:
+    """Return a record with the signs that an earlier release wrote as sentences."""
+    result = record.result
+    if result.signs is not None:
+        return record
+    texts = [*result.notes, result.refused]
+    stated = [
+        SIGNS[start] for start in SIGNS for text in texts if text.startswith(start)
+    ]
+    failures = (re.match(r"check (\S+) itself failed: ", text) for text in texts)
+    stated += [signs.CheckFailed(match[1]) for match in failures if match]
+    endings = {text.rpartition(" is missing: ")[2] for text in texts}
+    if {"it is an exercise", "it was restored"} <= endings:
+        stated.append(signs.OtherExercises())
+    newer = "this notebook ran on a newer Python", "this notebook shows more points"
+    if any(text.startswith(newer) for text in texts):
+        unparsed = [text for text in texts if " is not Python" in text]
+        stated += lost_to_errors(result, VERSION_ERROR.search, unparsed)
+    return structs.replace(record, result=structs.replace(result, signs=tuple(stated)))
 
 
 class OldEntry(msgspec.Struct, frozen=True):

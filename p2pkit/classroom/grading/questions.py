@@ -7,21 +7,15 @@ from functools import cached_property
 from msgspec import structs
 
 from p2pkit.classroom.grading.bindings import Bindings
-from p2pkit.classroom.grading.choosing import (
-    NEWEST_FILE,
-    SETTLE,
-    History,
-    is_uncontested,
-)
+from p2pkit.classroom.grading.choosing import Guess, History
 from p2pkit.classroom.grading.doubts import Doubt, doubts_about
 from p2pkit.classroom.grading.gradebook import Grade
 from p2pkit.classroom.grading.grader import checks_digest
 from p2pkit.classroom.grading.ledger import Ledger
 from p2pkit.classroom.grading.notebooks import Unreadable, content, digest, notebook
 from p2pkit.classroom.grading.overrides import Override
+from p2pkit.classroom.grading.register import DRAFT
 from p2pkit.classroom.lab_files.release import Course
-
-INTERRUPTED = "reading it was interrupted, so attempts may be missing; grade it again"
 
 
 class Questions:
@@ -50,18 +44,14 @@ class Questions:
         student, slug = grade.entry.key
         history = self._chooser.histories[student, slug]
         yield from self._on_result(grade, rows)
-        has_full_points = grade.result.earned >= grade.result.points
-        for why in history.doubts:
-            if why == f"{NEWEST_FILE}; {SETTLE}" and _was_overwritten(history):
-                continue
-            is_moot = is_uncontested(why) and (
-                has_full_points or self._are_same(history)
-            )
-            if not is_moot:
-                yield Doubt(why, "attempt")
+        yield from (Doubt(why, "attempt") for why in history.doubts)
+        if history.assumptions and not self._is_moot(history, grade):
+            yield Doubt(history.assumed, "attempt")
         counts = history.counts
         register = self._chooser.register
-        if counts and register.is_draft(counts.label, counts.students, slug):
+        if counts and DRAFT.search(
+            register.status_of(counts.label, counts.students, slug)
+        ):
             why = (
                 "Moodle lists the work as a draft, which was not submitted; if it does "
                 'not count, mark it "ignore" under [attempts]'
@@ -94,9 +84,16 @@ class Questions:
 
     @cached_property
     def _lacks_attempts(self) -> bool:
-        remarks = set[str]().union(*self._ledger.index.remarks.values())
-        is_interrupted = any(remark.endswith(INTERRUPTED) for remark in remarks)
-        return is_interrupted or bool(self._ledger.orphans())
+        return bool(self._ledger.index.interrupted or self._ledger.orphans())
+
+    def _is_moot(self, history: History, grade: Grade) -> bool:
+        """Return whether only guesses chose an attempt, and they can cost nothing."""
+        guesses = {assumption.guess for assumption in history.assumptions}
+        if None in guesses:
+            return False
+        if guesses == {Guess.NEWEST_FILE} and _was_overwritten(history):
+            return True
+        return grade.result.earned >= grade.result.points or self._are_same(history)
 
     def _are_same(self, history: History) -> bool:
         """Return whether a student has one submission, whose notebooks are copies."""

@@ -6,7 +6,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 
-from p2pkit.classroom.grading.platforms import Label
+from p2pkit.classroom.grading.platforms import Label, parse_time
 from p2pkit.classroom.lab_files.rosters import (
     ID_HEADINGS,
     MAIL_HEADINGS,
@@ -47,8 +47,14 @@ STATUS = plain_words("status")
 NO_SUBMISSION = re.compile(r"No submission|Keine Abgabe")
 """How Moodle's status begins if nothing was submitted, or the work was removed."""
 
-DRAFT = re.compile(r"Draft|Entwurf")
+DRAFT = re.compile(r"(^| - )(Draft|Entwurf)")
 """How it begins if the student has uploaded a file, but has not submitted it."""
+
+SECONDS_LATE = re.compile(r"(\d+) (?:secs?|Sek\w*\.?) (?:late|zu spät|verspätet)")
+"""The seconds that the listed time lacks, since Moodle's due dates have none."""
+
+HOURS_LATE = re.compile(r"\d (day|hour|Tag|Stunde)[^-]* (late|zu spät|verspätet)")
+"""A status without them; Moodle writes only the two largest units."""
 
 MOODLE_DROPS = str.maketrans("_", " ", "&<>\"`|':\\/")
 """How Moodle rewrites a name for a file."""
@@ -95,7 +101,7 @@ class Register:
         # Groups and Moodle's numbers hold for one assignment; "" is the roster's.
         self._groups: dict[str, dict[str, set[str]]] = defaultdict(dict)
         self._times: dict[tuple[str, str], str] = {}
-        self._drafts: set[tuple[str, str]] = set()
+        self._statuses: dict[tuple[str, str], str] = {}
         if roster:
             for slug, table in {"": roster, **self.sheets}.items():
                 for student in table.students:
@@ -105,11 +111,8 @@ class Register:
                         self._index[f"moodle {slug}", number].add(student.id)
                     if group := table.cell(student, GROUPS):
                         self._groups[slug].setdefault(group, set()).add(student.id)
-                    is_absent = NO_SUBMISSION.match(table.cell(student, STATUS))
-                    when = "-" if is_absent else table.cell(student, SUBMITTED)
-                    self._times[slug, student.id] = when
-                    if DRAFT.match(table.cell(student, STATUS)):
-                        self._drafts.add((slug, student.id))
+                    self._times[slug, student.id] = _submitted(table, student)
+                    self._statuses[slug, student.id] = table.cell(student, STATUS)
         self._kinds = {kind for kind, _ in self._index}
         self._listed = {key.rpartition("/")[2] for key in self.names} | {*self.names}
 
@@ -209,11 +212,13 @@ class Register:
             return times.pop() if len(times) == 1 else None
         return "" if "-" in cells else None
 
-    def is_draft(self, label: Label, students: Sequence[str], slug: str) -> bool:
-        """Return whether this lab's worksheet lists a Moodle submission as a draft."""
+    def status_of(self, label: Label, students: Sequence[str], slug: str) -> str:
+        """Return the status of a Moodle submission in this lab's worksheet, if any."""
+        if not self.time_of(label, students, slug):
+            return ""
         table = slug if slug in self.sheets else ""
-        is_marked = any((table, student) in self._drafts for student in students)
-        return is_marked and bool(self.time_of(label, students, slug))
+        statuses = [self._statuses.get((table, student), "") for student in students]
+        return " - ".join(statuses)
 
     def worksheet(self, slug: str, labels: Iterable[Label]) -> Roster | None:
         """Return a lab's table, unless it may be another Moodle assignment's."""
@@ -342,6 +347,15 @@ class Register:
             yield "name", " ".join(sorted(words))
             for cut in range(len(words)):  # Canvas writes "lastfirst"
                 yield "squeezed", "".join(words[cut:] + words[:cut])
+
+
+def _submitted(table: Roster, student: Student) -> str:
+    """Return the time of a submission in Moodle's worksheet; "-" if there is none."""
+    status = table.cell(student, STATUS)
+    text = "-" if NO_SUBMISSION.match(status) else table.cell(student, SUBMITTED)
+    if (late := SECONDS_LATE.search(status)) and (when := parse_time(text)):
+        return str(when.replace(second=int(late[1]) % 60))
+    return text
 
 
 def full_name(table: Roster, student: Student) -> str:

@@ -29,7 +29,7 @@ NOT_XML = re.compile("[^\t\n\r -\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]")
 IDENTITY_HEADINGS = ID_HEADINGS | MAIL_HEADINGS | OTHER_HEADINGS - {"grade", "status"}
 """Headings of the roster columns by which a platform identifies a student."""
 
-UNREAD = "the worksheet has a submission that matches no attempt"
+UNREAD = "the platform has a submission, but no download has its notebook of this lab"
 
 Table = list[list[str]]
 

@@ -3,8 +3,8 @@
 The search goes from the top down and stops at the first name that identifies a student.
 Everything below that name belongs to that student, whatever it is called.
 
-Of several notebooks in one submission, ``lab-2.ipynb`` beats the original, which beats
-a copy such as ``lab (1).ipynb``. Each becomes an attempt, and `spares` chooses one.
+Each notebook becomes an attempt, and so does an upload without one. Of several in one
+submission, `spares` chooses one.
 """
 
 import json
@@ -44,17 +44,14 @@ from p2pkit.classroom.grading.notebooks import (
 from p2pkit.classroom.grading.platforms import METADATA, Label, Platform, labels_of
 from p2pkit.classroom.grading.register import Register, Unassigned, names_in
 from p2pkit.classroom.grading.settings import Settings
-from p2pkit.classroom.grading.spares import first_by_name
+from p2pkit.classroom.grading.spares import COPY, first_by_name, name_rank, preference
 from p2pkit.classroom.grading.times import date_text
 from p2pkit.classroom.grading.untouched import is_untouched
 
 __all__ = ["Collection", "Register", "Remark", "found", "names_in"]
 
-RESUBMISSION = re.compile(r"(?P<own>.+)-(?P<times>\d{1,2})", re.DOTALL)
-"""Canvas's name for the second and later uploads of one file."""
-
-COPY = re.compile(r"(.*?)[ _-]*(copy ?\d*( ?\(\d+\))?|\(\d+\))", re.IGNORECASE)
-"""Jupyter's and browsers' names for a copy: ``lab-Copy1`` or ``lab (1)``."""
+ARCHIVES = ".zip", ".rar", ".7z", ".tar", ".gz", ".tgz", ".bz2", ".xz"
+"""The endings of files that may hide a better notebook than the one beside them."""
 
 FILLER_WORDS = re.compile(
     r"(final|finished|done|new|old|draft|fixed|solution|solved|submission|abgabe|fertig"
@@ -71,16 +68,17 @@ MAX_DEPTH = 8
 
 
 class _Candidate(NamedTuple):
-    """A notebook, and the label above it."""
+    """An uploaded file, and the label above it."""
 
     file: Path
-    slug: str
+    slug: str  # empty if it is no notebook of any lab
     label: Label
     folder: Path  # the folder that contains its label
     download: Path  # the path on the command line
-    rank: tuple[bool, int, int, bool]  # among the files of one submission; highest wins
+    rank: tuple[bool, int, bool, int]  # the order of `Sighting.place`, highest first
     dated: str  # see `Sighting`
     problem: str = ""  # why the label is not taken for an id
+    is_unread: bool = False
 
 
 class _Notebook(NamedTuple):
@@ -156,7 +154,7 @@ class Collection:
 
     def latest(self, paths: Sequence[Path], settings: Settings) -> list[Submission]:
         """Return the submissions that count in some paths, without a ledger."""
-        attempts = self.collect(paths)
+        attempts = [attempt for attempt in self.collect(paths) if not attempt.is_unread]
         pairs = {slug: settings.lab(slug).pairs or () for slug in self.slugs}
         # Nothing is graded, so a download is taken to be for all labs in it.
         downloads = {
@@ -185,7 +183,7 @@ class Collection:
         """Yield the attempts in each submission, and remark on all files but one."""
         submissions = defaultdict(list)
         places = defaultdict(set)
-        for _, candidate in sorted(self._candidates.items()):
+        for candidate in self._with_labs():
             label = candidate.label
             if not label.platform and candidate.rank[0]:
                 places[candidate.download, candidate.slug, label.text.casefold()].add(
@@ -196,7 +194,7 @@ class Collection:
             ].append(candidate)
         downloads: dict[Path, list[Attempt]] = defaultdict(list)  # by folder
         for files in submissions.values():
-            files.sort(key=lambda candidate: candidate.rank, reverse=True)
+            files.sort(key=lambda file: (not file.is_unread, file.rank), reverse=True)
             best = files[0]
             problem = best.problem
             # Without a roster, "ada/mine" and "ben/mine" both give the id "mine".
@@ -211,6 +209,25 @@ class Collection:
         for folder, of_download in downloads.items():
             yield from self._add_download(folder, of_download)
 
+    def _with_labs(self) -> Iterator[_Candidate]:
+        """Yield the candidates; one that is no notebook is of its neighbors' lab."""
+        candidates = [candidate for _, candidate in sorted(self._candidates.items())]
+        labs: dict[object, Counter[str]] = defaultdict(Counter)
+        for file in candidates:
+            if not file.is_unread:
+                labs[file.folder, file.label.text, file.label.when][file.slug] += 1
+                labs[file.folder][file.slug] += 1
+        for file in candidates:
+            beside = labs[file.folder, file.label.text, file.label.when]
+            name = f"{file.file.parent.name}/{file.file.name}"
+            named = Counter(slug for slug in self.slugs if slug in name)
+            if named and not file.label.platform:  # such a folder holds all labs
+                beside = named
+            if not file.is_unread:
+                yield file
+            elif slugs := beside or named or labs[file.folder]:
+                yield file._replace(slug=slugs.most_common(1)[0][0])
+
     def _attempts_in(
         self, notebooks: list[_Notebook], problem: str
     ) -> dict[Path, Attempt]:
@@ -224,13 +241,15 @@ class Collection:
                 students = tuple(self.register.students(first.candidate.label, slug))
         except Unassigned as error:
             problem = str(error)
-        attempts = {}
+        attempts: dict[Path, Attempt] = {}
         known = set()
         for place, notebook in enumerate(notebooks):
-            if notebook.content in known or (place and not notebook.content):
+            candidate = notebook.candidate
+            has_work = not all(attempt.is_untouched for attempt in attempts.values())
+            is_attachment = has_work and candidate.file.suffix.lower() not in ARCHIVES
+            if notebook.content in known or (is_attachment and not notebook.content):
                 continue
             known.add(notebook.content)
-            candidate = notebook.candidate
             sighting = Sighting(
                 candidate.file.lstat().st_mtime,
                 candidate.label.when,
@@ -238,9 +257,9 @@ class Collection:
                 str(candidate.file),
                 is_zipped=self._files.is_unpacked(candidate.file),
                 dated=candidate.dated,
-                rivals=_rivals(notebook, notebooks[place:]),
                 place=place,
                 beside=first.content if place else "",
+                is_unread=candidate.is_unread,
             )
             attempts[candidate.file] = Attempt(
                 slug,
@@ -255,14 +274,19 @@ class Collection:
     def _remark_on_others(
         self, files: list[_Candidate], attempts: dict[Path, Attempt]
     ) -> None:
-        preferred = min(attempts, key=lambda file: attempts[file].is_untouched)
+        preferred = max(
+            attempts,
+            key=lambda file: preference(attempts[file], *attempts[file].sightings),
+        )
         best = next(candidate for candidate in files if candidate.file == preferred)
         listed = self.register.listed(best.label, best.slug)
         who = " and ".join(listed or attempts[preferred].students) or best.label.text
         for other in (candidate for candidate in files if candidate.file != best.file):
+            if other.is_unread:
+                continue  # it has its remark
             attempt = attempts.get(other.file)
             how = "submitted twice" if other.rank == best.rank else "superseded"
-            how = how if other.rank[-1] else "a copy"
+            how = how if other.rank[2] else "a copy"
             unless = ""
             if attempt:
                 how = "the handout without any work" if attempt.is_untouched else how
@@ -404,30 +428,32 @@ class Collection:
         notebooks = {}
         for file in files:
             own = label.own if file == path and label.own else file.name
-            if name := NOTEBOOK.fullmatch(own):
+            if NOTEBOOK.fullmatch(own):
                 try:
-                    notebooks[file] = name["stem"], self._slug(file, own, path)
+                    notebooks[file] = self._slug(file, own, path)
                 except Unreadable as error:
                     self._remark(file, file_type_error(file) or str(error))
         self._remark_on_unread(path, label, files)
         problem = "its notebooks are in subfolders" if is_stranger else ""
-        for file, (stem, slug) in notebooks.items():
-            again = RESUBMISSION.fullmatch(stem)
-            rank = (
-                bool(label.platform) or label.entry != file.name,
-                int(label.attempt or 0),
-                int(again["times"]) if again else 0,
-                not COPY.fullmatch(stem),
-            )
+        is_receipt = (
+            label.platform == "blackboard" and not label.own and not is_folder(path)
+        )
+        is_submission = not is_receipt and (
+            label.platform or self.register.knows(label)
+        )
+        uploads = files or [*filter(is_archive, [path])]
+        for file in uploads if is_submission else notebooks:
+            is_filed = bool(label.platform) or label.entry != file.name
             self._candidates[file.absolute()] = _Candidate(
                 file,
-                slug,
+                notebooks.get(file, ""),
                 label,
                 folder.absolute(),
                 self._download,
-                rank,
+                (is_filed, int(label.attempt or 0), *name_rank(file.name)),
                 self._dated(file, path, label),
                 problem,
+                is_unread=file not in notebooks,
             )
 
     def _remark_on_unread(self, path: Path, label: Label, files: list[Path]) -> None:
@@ -492,21 +518,13 @@ class Collection:
 
 
 def _read(candidate: _Candidate) -> _Notebook:
+    if candidate.is_unread:
+        return _Notebook(candidate, "", False)
     try:
         data = content(candidate.file)
     except Unreadable:
         return _Notebook(candidate, "", False)  # grading it reports why
     return _Notebook(candidate, digest(data), is_untouched(data))
-
-
-def _rivals(notebook: _Notebook, others: list[_Notebook]) -> tuple[str, ...]:
-    """Return the names of different work that a notebook beats only by its name."""
-    return tuple(
-        other.candidate.file.name
-        for other in others
-        if other.candidate.rank[:2] == notebook.candidate.rank[:2]
-        if other.content != notebook.content and not other.is_untouched
-    )
 
 
 def _plain_label(path: Path) -> Label:

@@ -4,11 +4,11 @@ A download has no times, and a worksheet lists only each student's newest upload
 ledger keeps the listed time with the file that it was read with. That time is trusted,
 unless one of the messages below applies.
 
-A student may upload between the worksheet and the download, or between the download and
-a copy of it. File dates show both, and the time is then an interval. They miss a
-worksheet that was edited or copied, or saved within `TRANSFER_S` before the download, a
-download that was packed again, and a copy from a server whose time zone is ahead of the
-course's.
+A student may upload between the worksheet and the download. The dates inside the zip
+say when it was made, however long its transfer took and whenever it was copied. A
+worksheet that is older, or that lists a later upload, gives only an interval. The dates
+miss an old worksheet that was edited or copied, a zip that was packed again, and the
+hours by which a server's time zone differs from the course's.
 """
 
 from __future__ import annotations
@@ -16,7 +16,6 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import UTC, datetime
-from itertools import permutations
 from math import inf
 from pathlib import Path
 from typing import NamedTuple
@@ -48,17 +47,13 @@ NO_WORKSHEET = (
 
 OLD_WORKSHEET = (
     "the worksheet was saved before the download; download the worksheet "
-    "again, or if the download's file has a wrong date, grade it with --downloaded TIME"
+    "again, or if the zip has wrong dates, grade it with --downloaded TIME"
 )
 
 LATER_UPLOAD = (
     "the worksheet has a later submission than the download, or one too close to "
-    "it; grade a new download"
-)
-
-COPIED = (
-    "a download is dated later than the files in it, so a file may have the time of "
-    "another upload; grade that download with --downloaded TIME"
+    "it; grade a new download, or if the server is in another time zone, this one "
+    "with --downloaded TIME"
 )
 
 UNCHANGED = (
@@ -84,11 +79,12 @@ class _Snapshot(NamedTuple):
 
     download_s: float
     attempt: Attempt
+    saved_s: float  # the date of the download's file, which no upload in it can follow
     listed: frozenset[float] = frozenset()  # in its own worksheets
     stale: frozenset[float] = frozenset()  # in older ones
 
     def before_download(self, times: frozenset[float]) -> set[float]:
-        return {time_s for time_s in times if time_s + MARGIN_S <= self.download_s}
+        return {time_s for time_s in times if _is_before(time_s, self.download_s)}
 
     def with_times(self, times: list[_Listed]) -> _Snapshot:
         """Add listed times, which are stale if their worksheet is the older file."""
@@ -110,7 +106,21 @@ class Worksheets:
         self.downloads = downloads
         self.register = register
         self.settings = settings
-        self._packed = self._copies(attempts)
+        self._packed: dict[str, float] = defaultdict(float)  # the newest date
+        for sighting in (seen for attempt in attempts for seen in attempt.sightings):
+            dated_s = unix_time(sighting.dated, settings)
+            self._packed[sighting.download] = max(
+                self._packed[sighting.download], dated_s
+            )
+        # A copy was made before any zip with newer dates was saved, in whichever zone.
+        self._saved = {
+            id_: min(
+                other.time_s
+                for other_id, other in downloads.items()
+                if other_id == id_ or self._packed[other_id] > self._packed[id_]
+            )
+            for id_ in downloads
+        }
 
     def paired(self, attempts: list[Attempt]) -> list[Attempt]:
         """Return attempts with the time in today's worksheet, for the ledger to keep.
@@ -149,10 +159,6 @@ class Worksheets:
 
     def remark(self, counts: Attempt, uploads: Sequence[Upload]) -> str:
         """Return a remark if the uploads do not explain the current worksheet."""
-        for copy, other in permutations(uploads, 2):
-            is_between = self._packed.get(copy.date, inf) < other.date < copy.date
-            if is_between and copy.attempt.content != other.attempt.content:
-                return COPIED
         text = self._listed_today(counts)
         path = self._path(counts.lab)
         if text == "" and path:
@@ -165,7 +171,7 @@ class Worksheets:
             for upload in uploads
             if upload.attempt.label.platform == "moodle"
         ]
-        if not listed_s or listed_s + MARGIN_S <= max(downloads_s, default=inf):
+        if not listed_s or _is_before(listed_s, max(downloads_s, default=inf)):
             return ""
         advice = (
             'if that upload is no notebook, mark an attempt "counts" under [attempts]'
@@ -180,28 +186,9 @@ class Worksheets:
         advice = "use an English download that no spreadsheet has saved"
         return f"the time {when!r} has an unknown or ambiguous format; {advice}"
 
-    def _copies(self, attempts: Iterable[Attempt]) -> dict[float, float]:
-        """Return, by the date of each download that may be a copy, that of its files.
-
-        A copy has a later date than the files in it, so it seems to follow an upload
-        that came in between. A server in another time zone, or one that dates files by
-        their upload, looks the same, so only the teacher can tell.
-        """
-        packed: dict[str, float] = defaultdict(float)  # its newest file, by download
-        for sighting in (seen for attempt in attempts for seen in attempt.sightings):
-            if sighting.label.platform == "moodle":
-                dated_s = unix_time(sighting.dated, self.settings)
-                packed[sighting.download] = max(packed[sighting.download], dated_s)
-        return {
-            download.time_s: packed_s
-            for id_, packed_s in packed.items()
-            if (download := self.downloads.get(id_)) and not download.is_stated
-            if UNDATED_S < packed_s < download.time_s - TRANSFER_S
-        }
-
     def _upload(self, snapshot: _Snapshot, snapshots: list[_Snapshot]) -> Upload:
         """Return the upload that a download has."""
-        download_s, attempt, listed, stale = snapshot
+        download_s, attempt, saved_s, listed, stale = snapshot
         taken: set[float] = set()  # by the files that this one replaced
         own = snapshot.before_download(listed)
         for other in snapshots:
@@ -210,14 +197,9 @@ class Worksheets:
             elif other.attempt.id == attempt.id and other.download_s > download_s:
                 own |= snapshot.before_download(other.listed)
         own -= taken
-        packed_s = self._packed.get(download_s, inf)
-        older = {time_s for time_s in stale if time_s <= packed_s}
-        earliest = max(snapshot.before_download(frozenset(older)) | taken, default=-inf)
-        time = Interval(earliest, download_s)
-        if own and min(own) > packed_s:
-            time = Interval(earliest, max(own))
-            doubt = COPIED
-        elif own:
+        earliest = max(snapshot.before_download(stale) | taken, default=-inf)
+        time = Interval(earliest, saved_s)
+        if own:
             time = Interval(min(own), max(own))
             doubt = ""
         elif max(listed | stale, default=None) in taken:
@@ -237,16 +219,18 @@ class Worksheets:
         for sighting in attempt.sightings:
             listed_s = unix_time(sighting.when, self.settings)
             if download := self.downloads.get(sighting.download):
-                snapshot = _Snapshot(download.time_s, attempt)
+                snapshot = _Snapshot(
+                    self._download_s(sighting), attempt, download.time_s
+                )
             elif listed_s:  # a migrated result has only its time
-                snapshot = _Snapshot(listed_s + MARGIN_S, attempt)
+                snapshot = _Snapshot(listed_s + MARGIN_S, attempt, listed_s + MARGIN_S)
             else:
                 continue
             listed = times.setdefault(snapshot, [])
             if listed_s:
                 listed.append(_Listed(listed_s, self._lead_s(sighting)))
         snapshots = [snapshot.with_times(listed) for snapshot, listed in times.items()]
-        return snapshots or [_Snapshot(inf, attempt)]
+        return snapshots or [_Snapshot(inf, attempt, inf)]
 
     def _needing_worksheet(self, attempts: list[Attempt]) -> set[str]:
         """Return the newest download, and those that have no worksheet of their own."""
@@ -268,24 +252,34 @@ class Worksheets:
         return (times.keys() - timed) | (newest if len(newest) == 1 else set())
 
     def _lead_s(self, sighting: Sighting) -> float:
-        return (
-            self._download_s(sighting) - sighting.worksheet_s
-            if sighting.worksheet_s
-            else 0.0
-        )
+        saved_s = sighting.worksheet_s
+        return self._download_s(sighting, 0) - saved_s if saved_s else 0.0
 
     def _path(self, slug: str) -> Path | None:
         return self.settings.lab(slug).gradebook or self.settings.roster
 
-    def _download_s(self, sighting: Sighting) -> float:
+    def _download_s(self, sighting: Sighting, margin_s: float = MARGIN_S) -> float:
+        """Return when a download was made: as stated, or by the newest date in it.
+
+        Some servers date a file by its upload, so the margin admits that very minute.
+        """
         download = self.downloads.get(sighting.download)
-        return download.time_s if download else inf
+        if download is None:
+            return inf
+        packed_s = self._packed[sighting.download]
+        if download.is_stated or packed_s <= UNDATED_S:
+            return download.time_s
+        return min(self._saved[sighting.download], packed_s + margin_s)
 
     def _listed_today(self, attempt: Attempt) -> str | None:
         """Return the time in today's worksheet; see `Register.time_of`."""
         if not attempt.is_own and attempt.lab not in self.register.sheets:
             return None  # the roster may be another assignment's worksheet
         return self.register.time_of(attempt.label, attempt.students, attempt.lab)
+
+
+def _is_before(listed_s: float, download_s: float) -> bool:
+    return listed_s - listed_s % 60 + MARGIN_S <= download_s
 
 
 def _without_shared_time(upload: Upload, uploads: list[Upload]) -> Upload:

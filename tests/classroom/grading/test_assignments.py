@@ -12,18 +12,27 @@ FILES = {
 }
 
 
-def test_a_download_of_several_labs_waits_for_its_name(course: Term) -> None:
+def test_a_wrong_notebook_withholds_no_other_grade(course: Term) -> None:
     course.grade(upload(course, "lada_11_500_", 100))
-    course.grade(course.download("next.zip", FILES), status=1)
+    course.grade(course.download("next.zip", FILES))
     assert course.printed.count("--assignment LAB") == 1
-    assert course.points() == {"ada": None}
-    assert course.points(NEXT) == {"ben": None, "cy": None}
+    assert f"ada.{NEXT}: the platform has a submission" in course.printed
+    assert course.points() == {"ada": 100}
+    assert course.points(NEXT) == {"ben": 60, "cy": 70}
+    assert [row["total"] for row in course.rows("term.csv")] == ["", "30", "35"]
+
+
+def test_a_download_without_a_majority_waits_for_its_name(course: Term) -> None:
+    course.grade(upload(course, "lada_11_500_", 100))
+    files = dict([*FILES.items()][:2])
+    course.grade(course.download("next.zip", files), status=1)
+    assert course.printed.count("--assignment LAB") == 1
+    assert (course.points(), course.points(NEXT)) == ({"ada": None}, {"ben": None})
 
     course.grade("next.zip", "--assignment", NEXT)
     course.grade("next.zip")
-    assert "decision" not in course.printed
-    assert course.points() == {"ada": 100}
-    assert course.points(NEXT) == {"ben": 60, "cy": 70}
+    assert "--assignment" not in course.printed
+    assert (course.points(), course.points(NEXT)) == ({"ada": 100}, {"ben": 60})
 
 
 def test_a_later_download_of_a_named_assignment_needs_no_name(course: Term) -> None:

@@ -40,9 +40,10 @@ def test_reports_an_empty_zip_and_a_repeated_name(tmp_path, texts, remarks):
 def test_reports_unread_parts_of_a_resubmission(course, names, remark) -> None:
     course.grade(upload(course, blackboard(day=3), 10))
     work = dict.fromkeys(names, notebook(10))
-    course.grade(course.download(f"{blackboard()}work.zip", work), status=None)
+    course.download(f"{blackboard()}{SLUG}_work.zip", work)
+    course.grade(f"{blackboard()}{SLUG}_work.zip", status=None)
     assert remark in course.read("report.txt")
-    assert course.points() == {"ada": 10}
+    assert course.points() == {"ada": None}
 
 
 @pytest.mark.parametrize("paths", [".", "labs/..", "ada grades labs old"])

@@ -361,7 +361,7 @@ def write_old_grades(term: Term) -> None:
 def test_a_stray_notebook_gets_no_grade_and_fixes_no_pairs(term: Term) -> None:
     term.write("course.toml", f'{SETTINGS}pairs = [["ada", "ben"]]')
     files = dict.fromkeys([ADA, BEN, BEN.replace(SLUG, NEXT)], notebook(1))
-    term.grade(term.download("a.zip", files), status=1)
+    term.grade(term.download("a.zip", files))
     term.grade("a.zip", "--assignment", SLUG)
     term.grade("a.zip", "--lab", NEXT, status=1)
     assert term.points(NEXT) == {}
@@ -794,13 +794,16 @@ def test_remarks_survive_a_move_of_the_class_folder(tmp_path, monkeypatch) -> No
     (tmp_path / "old").mkdir()
     course = Term(tmp_path / "old", monkeypatch)
     files = {f"{blackboard(day=3)}{SLUG}.ipynb": notebook(80)}
-    course.grade(course.download("a.zip", files | {f"{blackboard()}work.rar": ""}))
+    course.grade(
+        course.download("a.zip", files | {f"{blackboard()}work.rar": ""}), status=1
+    )
     monkeypatch.chdir(tmp_path)
     course.folder = course.folder.rename(tmp_path / "new")
     monkeypatch.chdir(course.folder)
 
     assert "work.rar: not a notebook" in course.grade()
-    assert "work.rar" not in course.grade(course.download("a.zip", files))
+    said = course.grade(course.download("a.zip", files))
+    assert "work.rar: not a notebook" not in said
 
 
 def test_ignores_macos_metadata_in_a_copied_ledger(course: Term) -> None:

@@ -65,10 +65,11 @@ def test_doubts_only_errors_that_another_python_could_cause(tmp_path):
     passed = f"{check.id} {check.sentence}: {check.points:g} of {check.points:g} points"
     submit(tmp_path, "wrong", "2")
     submit(tmp_path, "divides", "1 // 0")
-    submit(tmp_path, "newer", "(1).new_method()")
-    submit(tmp_path, "syntax", "1 $ 1")
-    submit(tmp_path, "shown", "(1).new_method()", version="", shown=passed)
-    submit(tmp_path, "typo", "(1).new_method()", version="")
+    submit(tmp_path, "newer", "math.newer()", "import math")
+    submit(tmp_path, "syntax", 'len(f"{own $ 1}")')
+    submit(tmp_path, "misspelled", "herd", version="3.15.0")
+    submit(tmp_path, "shown", "math.newer()", "import math", version="", shown=passed)
+    submit(tmp_path, "typo", "math.newer()", "import math", version="")
 
     table = grade(tmp_path, "in")
 

@@ -287,7 +287,7 @@ def test_one_answer_names_all_downloads_of_an_assignment(
         "--assignment",
         NEXT,
     )
-    assert "decision" not in course.printed
+    assert "--assignment" not in course.printed
     assert course.points()["ada"] == 100
 
 

@@ -90,13 +90,17 @@ def test_a_cause_of_the_whole_class_is_said_once(term: Term) -> None:
     assert "0 graded (0 unchanged), 3 withheld, 0 not graded" in term.printed
 
 
-def test_the_teacher_corrects_the_date_of_a_copied_download(term: Term) -> None:
-    set_date("sheet.csv", 9, 0, 6)
-    set_date("a.zip", 12)
-    assert "--downloaded TIME" in term.grade("a.zip")
+@pytest.mark.parametrize(
+    ("sheet", "download"),
+    [((9, 0, 0, 15), (9, 0, 1)), ((9, 0, 6), (12,)), ((12,), (12, 0, 9))],
+    ids=["slow", "zip copied", "both copied"],
+)
+def test_the_date_of_a_zip_withholds_no_grade(term: Term, sheet, download) -> None:
+    set_date("sheet.csv", *sheet)
+    set_date("a.zip", *download)
 
-    term.grade("a.zip", "--downloaded", "2026-12-09T00:05")
     term.grade("a.zip")
+
     assert term.points() == {"ada": 80, "ben": 80, "cy": 60}
     assert not decisions(term)
 
@@ -117,7 +121,7 @@ def test_an_upload_between_the_two_clicks_gets_one_line(term: Term) -> None:
 
 
 def test_a_later_worksheet_corrects_one_from_before_the_download(term: Term) -> None:
-    set_date("sheet.csv", 9, 11, 55)
+    set_date("sheet.csv", 8, 23, 55)
     set_date("a.zip", 9, 12, 5)
     assert "download the worksheet again" in term.grade("a.zip")
     assert term.points() == {"ada": None, "ben": None, "cy": None}
@@ -129,7 +133,7 @@ def test_a_later_worksheet_corrects_one_from_before_the_download(term: Term) -> 
 
 
 def test_no_new_worksheet_is_asked_for_a_student_who_left(term: Term) -> None:
-    set_date("sheet.csv", 9, 11, 55)
+    set_date("sheet.csv", 8, 23, 55)
     set_date("a.zip", 9, 12, 5)
     term.grade("a.zip")
 

@@ -12,21 +12,11 @@ import pytest
 from p2pkit.classroom.grading.untouched import is_untouched
 from tests.classroom.grading.platforms import moodle_prefix
 from tests.classroom.grading.terms import Term, ids, mark, notebook
-from tests.classroom.grading.uploads import DUE, SLUG, blackboard
+from tests.classroom.grading.uploads import DUE, HANDOUTS, SLUG, blackboard, handout
 
-HANDOUTS = Path(__file__).parents[3] / "labs"
 FILE = f"{SLUG}.ipynb"
 MOODLE = f"{moodle_prefix('Ada Li', 11)}/"
 ON_TIME, LATE = datetime(2026, 11, 5, 21), datetime(2026, 11, 6, 8)
-
-
-def handout(*added: str) -> str:
-    """Return the released lab with more cells; the fake grader gives it 0 points."""
-    released = json.loads((HANDOUTS / FILE).read_text("utf-8"))
-    released["metadata"]["points"] = 0
-    cell = {"cell_type": "code", "metadata": {}, "outputs": [], "execution_count": 1}
-    released["cells"] += [cell | {"source": source} for source in added]
-    return json.dumps(released)
 
 
 def attempt_of(term: Term, name: str) -> str:

@@ -1,7 +1,7 @@
 """A Moodle grade has its true attempt and penalty, or is withheld.
 
-The exceptions are an upload between a download and its copy, if the server's time zone
-hides that, and one between a worksheet and a download that are saved within seconds.
+The exception is an upload at a moment that the dates cannot reveal: within seconds of a
+download, or within the hours by which the server's clock differs from the course's.
 The model knows when Ada really uploaded each file. The grader sees only the dates of
 downloads, their files and worksheets, and runs no notebook.
 """
@@ -13,7 +13,7 @@ import os
 import random
 from collections import Counter
 from datetime import UTC, datetime
-from itertools import takewhile
+from itertools import product, takewhile
 from pathlib import Path
 from typing import NamedTuple
 
@@ -29,7 +29,6 @@ from p2pkit.classroom.grading.register import Register
 from p2pkit.classroom.grading.results import Record, Result
 from p2pkit.classroom.grading.settings import LabSettings, Late, Settings
 from p2pkit.classroom.grading.times import date_text
-from p2pkit.classroom.grading.worksheets import COPIED
 from tests.support.sizes import large
 
 MINUTE, HOUR, DAY = 60, 3600, 86_400
@@ -95,8 +94,8 @@ class Course:
         self.ledger: dict[str, Attempt] = {}
         self.downloads: dict[str, Download] = {}
         self.graded: list[Saved] = []
-        self.sheets: list[int] = []
-        self.is_order_asked = False
+        self.saved: list[int] = []  # the dates of the worksheets
+        self.sheets: set[int] = set()  # those that the grader has read
 
     def near(self, at: int) -> int:
         spread = self.rng.choice([90, 15 * MINUTE, 10 * HOUR, 3 * DAY])
@@ -109,7 +108,7 @@ class Course:
         upload = self.current(at)
         self.register.when = date_text(upload.minute, is_zipped=True) if upload else ""
         os.utime(self.sheet, (at, at))
-        self.sheets.append(at)
+        self.saved.append(at)
 
     def download(self, at: int, *, is_copy: bool = False) -> Saved:
         upload = self.current(at)
@@ -131,6 +130,7 @@ class Course:
             new = Attempt("lab", one.upload.file, (seen,), ("ada",))
             self.ledger[new.id] = merged(self.ledger.get(new.id), new)
         self.graded += downloads
+        self.sheets.update(self.saved[-1:])
         chooser = Chooser(
             [*self.ledger.values()], self.downloads, self.register, self.settings, {}
         )
@@ -144,9 +144,8 @@ class Course:
         entry = Entry(Record("", Result("ada", "lab", "", 100, 100)))
         entry = structs.replace(entry, time=history.upload.time)
         grade = grade_of(entry, self.settings, [])
-        if grade.doubts or COPIED in history.doubts:
+        if grade.doubts or history.doubts:
             return None
-        self.is_order_asked = "the newest download counts" in history.doubt
         return history.counts.content, grade.result.earned
 
     def truth(self) -> tuple[str, float]:
@@ -156,23 +155,15 @@ class Course:
         return first.file, max(0, 100 - 10 * days)
 
     def is_undecidable(self) -> bool:
-        """Return whether an upload came at a moment that no file's date reveals.
-
-        One is between a worksheet and a download that may have been under way already.
-        The other is between a download and its file's date. The dates in the download
-        show that one, unless the server is in another zone.
-        """
-        is_in_transfer = any(
-            one.date - 30 <= sheet_s < one.upload.at
-            for one in self.graded
-            for sheet_s in self.sheets
-        )
-        return is_in_transfer or any(
-            one.at < upload.at and upload.minute + 90 <= one.date
-            for one in self.graded
-            for upload in self.uploads
-            if self.server or self.is_order_asked or upload.minute <= one.at
-        )
+        """Return whether a worksheet fits a download, but lists another upload."""
+        for one, sheet_s in product(self.graded, self.sheets):
+            listed = self.current(sheet_s)
+            if listed and listed != one.upload:
+                seems_newer = sheet_s >= min(one.date, self.packed(one)) - 30
+                seems_included = listed.minute <= min(one.date - 90, self.packed(one))
+                if seems_included and (seems_newer or listed.at > one.at):
+                    return True
+        return False
 
     def live(self) -> Counter[str]:
         """Save and grade carelessly, and check each run against the truth."""
@@ -213,7 +204,8 @@ def test_a_grade_is_true_or_withheld(tmp_path: Path, seed: int) -> None:
     sample = courses(tmp_path, seed, 4 * CASES)
     counts = sum((one.live() for one in sample), Counter[str]())
     assert counts["given"] > 0.4 * counts.total()
-    assert counts["wrong"] < 0.01 * counts.total()  # the worst of 30 seeds has 0.6%
+    assert counts["undecidable"] + counts["wrong"] < 0.06 * counts.total()
+    assert counts["wrong"] < 0.01 * counts.total()
 
 
 @pytest.mark.slow
@@ -223,11 +215,15 @@ def test_the_routine_withholds_only_near_a_download(tmp_path: Path, seed: int) -
         is_near = False
         for at in course.times:
             course.save_worksheet(saved_s := at + course.rng.randint(30, 5 * MINUTE))
-            # A server in a western zone makes a download look like a copy.
-            since = at - 11 * MINUTE + min(0, course.server)
-            is_near |= course.server < 0 and course.has_upload_dates
-            is_near |= any(since < it.at <= saved_s for it in course.uploads)
-            given = course.grade(course.download(at))
+            one = course.download(at, is_copy=course.rng.random() < 0.3)
+            # Dates that lag make an upload seem to follow the download, and dates that
+            # lead make a copy seem to follow the worksheet.
+            is_near |= one.upload.minute > min(one.date - 90, course.packed(one))
+            is_near |= min(one.date, course.packed(one)) - 30 > saved_s
+            is_near |= course.current(saved_s) != one.upload
+            given = course.grade(one)
+            if course.is_undecidable():
+                break
             assert given == course.truth() or (is_near and given is None)
 
 

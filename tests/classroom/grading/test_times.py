@@ -67,6 +67,27 @@ def test_a_renewed_worksheet_withholds_until_late_days(term: Term, file_day) -> 
     assert term.points() == {"ada": 90}
 
 
+@pytest.mark.parametrize(
+    ("day", "status", "points"),
+    [
+        (5, "Submitted for grading", 100),
+        (5, "Submitted for grading - 40 secs late", 90),
+        (5, "Zur Bewertung abgegeben - 40 Sekunden zu spät", 90),
+        (6, "Submitted for grading - 1 day late", None),
+    ],
+)
+def test_moodles_status_gives_the_seconds(course: Term, day, status, points) -> None:
+    due = DUE.replace("2026-11-05", "2026-11-05T12:00:00")
+    course.write("course.toml", f'{ROSTER}{due}column = "id"\n')
+    headings = ["Identifier", "name", "id", "Status", "Last modified (submission)"]
+    row = ["Participant 7", "Ada L", "ada", status, f"{day} November 2026, 12:00 PM"]
+    course.table("r.csv", [headings, row])
+
+    course.grade(upload(course, "Ada L_7_assignsubmission_file/", 100))
+
+    assert course.points() == {"ada": points}
+
+
 def test_two_times_with_one_penalty_give_a_grade(term: Term) -> None:
     worksheet(term, ada=4)
     term.grade(download(term, "ada", 100, 8))
@@ -161,23 +182,18 @@ def test_a_late_copy_withholds_until_its_time_is_stated(term: Term, stated) -> N
     term.grade(name, "--downloaded", stated)
     said = " ".join(term.grade(name).split())
     is_copy = "12-06" in stated
-    assert "--downloaded TIME" not in said
     assert ("grade a new download" in said) == is_copy
     assert term.points() == {"ada": None if is_copy else 90}
 
 
-@pytest.mark.parametrize(("copy_day", "points"), [(3, 100), (6, None)])
-def test_a_copy_that_changes_the_order_withholds(term, copy_day, points) -> None:
+@pytest.mark.parametrize("copy_day", [3, 6])
+def test_a_copy_keeps_its_place_among_the_downloads(term, copy_day) -> None:
     draft = download(term, "ada", 50, 2)
     os.utime(draft, (datetime(2026, 12, copy_day).timestamp(),) * 2)
     worksheet(term, ada=9)  # the punctual file, uploaded again
     later = [download(term, "ada", 100, day) for day in (4, 10)]
 
-    said = term.grade(draft, *later)
-    assert term.points() == {"ada": points}
-    assert ("--downloaded TIME" in said) == (points is None)
-
-    term.grade(draft, "--downloaded", "2026-12-02T00:00")
+    term.grade(draft, *later)
     assert term.points() == {"ada": 100}
 
 
@@ -291,12 +307,12 @@ def test_work_that_only_the_worksheet_lists_is_no_zero(term: Term, gradebook) ->
     term.write("course.toml", SETTINGS.replace("gradebook", gradebook))
     worksheet(term, ada=4, ben=5)
     term.grade(download(term, "ada", 71, 9))
-    assert f"ben.{SLUG}: the worksheet has a submission" in term.read("report.txt")
+    assert f"ben.{SLUG}: the platform has a submission" in term.read("report.txt")
     assert totals() == ["71", "", "0"]
 
     term.write("hand.csv", f"student,lab,points\nben,{SLUG},0\n")
     term.grade("--overrides", "hand.csv")
-    assert "the worksheet has" not in term.read("report.txt")
+    assert "the platform has" not in term.read("report.txt")
     assert totals() == ["71", "0", "0"]
 
 
@@ -304,10 +320,10 @@ def test_reports_a_partners_upload_that_no_download_has(term: Term) -> None:
     term.write("course.toml", SETTINGS + PAIR)
     worksheet(term, ada=4, ben=6)
     term.grade(download(term, "ada", 71, 5))
-    assert f"ben.{SLUG}: the worksheet has a submission" in term.read("report.txt")
+    assert f"ben.{SLUG}: the platform has a submission" in term.read("report.txt")
 
     term.grade(download(term, "ben", 95, 7))
-    assert "the worksheet has" not in term.read("report.txt")
+    assert "the platform has" not in term.read("report.txt")
     assert term.points() == {"ada": 71, "ben": 95}
 
 

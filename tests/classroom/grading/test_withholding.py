@@ -13,22 +13,15 @@ import pytest
 from tests.classroom.grading.platforms import DUE, Person, download_path, roster
 from tests.classroom.grading.terms import LABS, Term, notebook
 from tests.classroom.grading.uploads import DUE as PENALTY
-from tests.classroom.grading.uploads import ROSTER, SLUG, blackboard, upload
-
-ID_COLUMNS = {"moodle": "ID number", "canvas": "SIS Login ID", "blackboard": "Username"}
-
-
-def decisions(term):
-    report = term.read("report.txt").partition("For information:")[0]
-    return report.strip().splitlines()[1:]
-
-
-def imported(term, slug, platform):
-    """Return the numbers in an import file, by student."""
-    rows = term.rows(f"import/{slug}.csv")
-    column = next(name for name in rows[0] if name.startswith(("Grade", "Lab ")))
-    key = ID_COLUMNS[platform]
-    return {row[key]: float(row[column]) for row in rows if row[key]}
+from tests.classroom.grading.uploads import (
+    ID_COLUMNS,
+    ROSTER,
+    SLUG,
+    blackboard,
+    decisions,
+    imported,
+    upload,
+)
 
 
 def hand_in(term, platform, number, rng, *, is_orderly):

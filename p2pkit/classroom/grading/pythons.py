@@ -1,0 +1,107 @@
+"""Tell the errors that a newer Python could explain from a student's own mistakes."""
+
+import ast
+import builtins
+import re
+import sys
+from collections.abc import Callable, Container, Iterator, Sequence
+
+from p2pkit.classroom.grading.results import Result
+from p2pkit.classroom.grading.signs import NewerPython
+from p2pkit.classroom.grading.syntax import python_of
+
+NEWEST_MINOR = 15
+"""The tables below have the additions of Python 3.12 up to this version."""
+
+NEW_NAMES = re.compile(
+    r"PythonFinalizationError|ImportCycleError|frozendict|sentinel|is_integer"
+    r"|from_number|resize|take_bytes|annotationlib|compression|profiling|__\w+__"
+)
+"""Built-in names, methods of built-in types, and top-level modules."""
+
+NEW_SYNTAX = re.compile(
+    r"""\b(?i:r?[ft]r?)["']|f-string|\b(type|def|class) \w+ *\[|\btype \w+ *=|\blazy """
+    r"|\bexcept\b.*,|unpacking cannot be used in"
+)
+"""Matches the line or the message of a syntax error."""
+
+VERSION_ERROR = re.compile(
+    r"\b(Attribute|Import|ModuleNotFound|Name|Syntax|Type|Value|Pattern)Error\b"
+    r"(?!.*'NoneType')|\braised error\b"
+)
+"""The errors that an older Python raises for a newer name, argument or format."""
+
+MISSING = re.compile(
+    r"name '(?P<name>\w+)' is not defined|No module named '(?P<module>\w+)"
+    r"|(?:module '|import name '\w+' from ')(?P<package>\w+)"
+    r"|'(?P<type>\w+)' (?:object )?has no attribute '(?P<attribute>\w+)'"
+    r"|TypeError: (?:\S+\.)?(?P<function>\w+)\(\) "
+)
+
+IN_EVERY_PYTHON = re.compile(
+    r"can only concatenate|to unpack|is not callable|invalid literal"
+    r"|not supported between|unsupported operand type\(s\) for [-+*/%]"
+)
+
+
+def lost_to_errors(
+    result: Result, is_suspect: Callable[[str], object], unparsed: Sequence[str]
+) -> Iterator[NewerPython]:
+    """Yield the first suspect error of each check that has lost points."""
+    problems = [cell.problem for cell in result.cells]
+    for check in result.checks:
+        verdicts = [case.verdict for case in check.cases]
+        stops = [verdict.stopped for verdict in verdicts if verdict.stopped]
+        findings = [finding for verdict in verdicts for finding in verdict.findings]
+        failures = [finding.measured for finding in findings if not finding.holds]
+        errors = [*filter(is_suspect, [*stops, *failures, *problems])]
+        if stops:  # a cell that cannot be parsed defines nothing, so its checks stop
+            errors += unparsed
+        if errors and verdicts and check.earned < check.points:
+            yield NewerPython(check.id, errors[0])
+
+
+def newer_errors(
+    result: Result, cells: list[str], minor: int, lab_names: Container[str] = ()
+) -> list[NewerPython]:
+    """Return the errors of some code cells that Python 3.`minor` may not raise."""
+    code = "\n".join(cells)
+    is_known = minor <= NEWEST_MINOR
+
+    def is_suspect(error: str) -> bool:
+        is_own = is_known and _is_in_every_python(error, code, lab_names)
+        return bool(VERSION_ERROR.search(error)) and not is_own
+
+    unparsed = [
+        f"SyntaxError: {error.msg}"
+        for error in filter(None, map(_syntax_error, cells))
+        if not is_known or NEW_SYNTAX.search(f"{error.text}\n{error.msg}")
+    ]
+    return [*lost_to_errors(result, is_suspect, unparsed)]
+
+
+def _is_in_every_python(error: str, code: str, lab_names: Container[str]) -> bool:
+    """Return whether an error occurs on every Python that the tables know."""
+    missing = MISSING.search(error)
+    if missing is None:
+        return bool(IN_EVERY_PYTHON.search(error))
+    if name := missing["name"]:
+        # Since 3.14, an annotation may name what is not defined yet.
+        may_exist = rf"from (?!p2pkit)\S+ import \*|(->|\w *:)[^=\n(]*\b{name}\b(?!\()"
+        return not (NEW_NAMES.fullmatch(name) or re.search(may_exist, code))
+    if module := missing["module"] or missing["package"]:
+        return not (module in sys.stdlib_module_names or NEW_NAMES.fullmatch(module))
+    owner = missing["type"] or missing["function"]
+    if missing["type"] and hasattr(builtins, owner):
+        return not NEW_NAMES.fullmatch(missing["attribute"])
+    return owner in lab_names or bool(re.search(rf"\b(class|def) {owner}\b", code))
+
+
+def _syntax_error(cell: str) -> SyntaxError | None:
+    try:
+        ast.parse(python_of(cell))
+    except SyntaxError as error:
+        return error
+    except (ValueError, RecursionError, MemoryError):
+        return None  # no Python parses it
+    return None
