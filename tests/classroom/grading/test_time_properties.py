@@ -236,7 +236,11 @@ def test_a_new_download_and_worksheet_settle_a_grade(tmp_path: Path, seed: int) 
             stated = structs.replace(download, time_s=int(id_), is_stated=True)
             course.downloads[id_] = stated
         course.save_worksheet(DUE_S + 20 * DAY + MINUTE)
-        given = course.grade(course.download(DUE_S + 20 * DAY))
+        last = course.download(DUE_S + 20 * DAY)
+        if course.server:  # the manual asks for the time of every download
+            id_ = str(last.at)
+            course.downloads[id_] = Download(id_, last.at, ("lab",), is_stated=True)
+        given = course.grade(last)
         if course.check(given) == "withheld":
             file, _ = course.truth()
             assert course.counts
@@ -244,7 +248,4 @@ def test_a_new_download_and_worksheet_settle_a_grade(tmp_path: Path, seed: int) 
             # An earlier copy may hold an earlier upload, which no worksheet lists.
             first = min(it.at for it in course.graded if it.upload.file == file)
             is_repeated = [it.file for it in course.uploads].count(file) > 1
-            looks_copied = course.server < 0 and course.has_upload_dates
-            assert (
-                is_repeated or looks_copied or first - course.uploads[-1].at < 2 * DAY
-            )
+            assert is_repeated or first - course.uploads[-1].at < 2 * DAY
