@@ -63,7 +63,7 @@ def plain_attributes(node: Any) -> dict[str, Any]:
     }
 
 
-def _stand_in(machinery: Any) -> str | None:
+def stand_in(machinery: Any) -> str | None:
     """Return `ACTIVE`, or None for None and for a timer or a call that has ended."""
     if machinery is None or getattr(machinery, "call", True) is None:
         return None
@@ -77,7 +77,7 @@ def _stand_in(machinery: Any) -> str | None:
 
 def _attribute_copy(node: Any, name: str, value: Any) -> Any:
     if value is None:  # as `data_attributes` also has it for a timer
-        return _stand_in(getattr(node, name, None))
+        return stand_in(getattr(node, name, None))
     if type(value) in (list, dict, set):
         plain = _quick_copy(node, name, value)
     elif isinstance(value, OrderedDict) or has_attributes_besides_items(type(value)):
@@ -198,7 +198,7 @@ def _as_attribute(value: Any, plain: Any) -> Any:
     """Adjust the copy of an attribute of a node, or of its helper objects.
 
     An enum stays, or else ``state["role"] == Role.LEADER`` is never true and invariants
-    pass. A timer is its `_stand_in`, as in the node itself.
+    pass. A timer is its `stand_in`, as in the node itself.
     """
     if isinstance(value, Enum):
         return plain if isinstance(value, (int, str)) else value
@@ -206,7 +206,7 @@ def _as_attribute(value: Any, plain: Any) -> Any:
     if type(plain) is dict and form == "object":
         _, fields = unpack(value)
         return {name: _as_attribute(fields.get(name), plain[name]) for name in plain}
-    return _stand_in(value) if form == "machinery" else plain
+    return stand_in(value) if form == "machinery" else plain
 
 
 def plain_data(value: Any, owner: Any = None) -> Any:
