@@ -1,8 +1,11 @@
 """What a node changes in its settings, no other node sees."""
 
 import threading
+from functools import reduce
+from types import MappingProxyType
 from typing import Any
 
+import networkx as nx
 import numpy as np
 import pytest
 
@@ -26,6 +29,9 @@ class Store(Local):
 
     def read(self):
         return self.config.initial["x"][0]
+
+    def extra_id(self):
+        return id(self.config.extra)
 
 
 class Box:
@@ -69,12 +75,45 @@ def test_a_copy_keeps_callbacks_locks_and_sentinels():
     assert list(map(id, box.items)) == list(map(id, kept))
 
 
-def test_a_small_array_is_copied_and_a_large_one_is_read_only():
-    config = Config(extra=[np.zeros(3), np.zeros(200_000)])
-    small, large = own_settings(config).extra
-    small[0] = 1
+@pytest.mark.parametrize(
+    "extra", [nx.path_graph(1000), [[0.1] * 300 for _ in range(300)]]
+)
+def test_a_large_setting_is_copied_only_for_a_few_nodes(extra):
+    with Cluster(Store, 300, 1, carrier="virtual", extra=extra) as cluster:
+        assert 1 < len({node.extra_id() for node in cluster}) < 30
 
-    assert config.extra[0][0] == 0
-    assert np.shares_memory(large, config.extra[1])
+
+def test_a_trial_reports_a_change_to_a_setting_that_is_too_large_to_copy():
+    class Large(Store):
+        def write(self, value):
+            self.config.extra[7] += 1
+
+    calls = {"write": lambda rng: 1}
+    trial = Trial(Large, calls, [lambda cluster: True], extra=[0] * 500_001)
+    [verdict] = trial.play(0).undecided
+
+    assert "config.extra changed" in verdict.detail
+
+
+@pytest.mark.parametrize(
+    "extra",
+    [
+        reduce(lambda parent, _: Box(parent), range(2000), None),
+        MappingProxyType({"a": [1]}),
+        {"a": 1}.keys(),
+    ],
+)
+def test_a_setting_that_python_cannot_copy_is_passed_as_it_is(extra):
+    assert own_settings(Config(extra=extra)).extra is extra
+
+
+def test_an_array_is_copied_for_a_few_nodes_and_read_only_for_many():
+    config = Config(extra=np.zeros(200_000))
+    own_settings(config, 3).extra[0] = 1
+    large = own_settings(config, 1000).extra
+
+    assert config.extra[0] == 0
+    assert config.extra.flags.writeable
+    assert np.shares_memory(large, config.extra)
     with pytest.raises(ValueError, match="read-only"):
         large[0] = 1

@@ -30,12 +30,15 @@ from p2pkit.core._attributes import (
     is_read_by_vars,
     unpack,
 )
-from p2pkit.core._own_settings import is_constant
+from p2pkit.core._own_settings import is_constant, large_settings
 from p2pkit.core._user_code import is_library_module
 from p2pkit.observe.verdict import Verdict
 
 MAX_ITEMS = 1_000
-"""Size above which an array is sampled, and the keys of a set or graph are counted."""
+"""Size above which an array is sampled, and a graph's nodes and edges are counted."""
+
+MAX_KEYS = 20_000
+"""Size above which keys are counted: to read each takes longer than a run."""
 
 Snapshot = dict[int, tuple[Any, dict[str, bytes]]]
 """By its id, each class, function or cached result, and its variables' digests."""
@@ -85,9 +88,9 @@ class _Digester(pickle.Pickler):
     def digest(self, name: str, value: Any) -> bytes:
         """Return bytes that change with the data in a variable."""
         kind = type(value)
-        if kind not in (set, frozenset, dict, list, tuple) or len(value) <= MAX_ITEMS:
+        limit = MAX_ITEMS if kind in (list, tuple) else MAX_KEYS
+        if kind not in (set, frozenset, dict, list, tuple) or len(value) <= limit:
             return self._pickled(value)
-        # To look up each key of a large table takes longer than a run: count them.
         items = [] if kind in (set, frozenset) else value
         items = list(value.values()) if kind is dict else items
         with suppress(Exception):  # it has no copy, or now holds what does not compare
@@ -145,8 +148,8 @@ class _Digester(pickle.Pickler):
         if form in ("object", "opaque") and not is_own:  # shared by design, as a codec
             if not kind.__module__.startswith("networkx.classes."):
                 return None
-            if len(value) > MAX_ITEMS:
-                return len(value)
+            if hasattr(value, "number_of_edges") and len(value) > MAX_ITEMS:
+                return len(value), value.number_of_edges()
         return kind, unpack(value), collection_attributes(value)
 
 
@@ -173,15 +176,17 @@ def _variables(owner: Any, digester: _Digester) -> Iterator[tuple[str, Any]]:
                 yield f"{owner.__name__}.{name}", value
 
 
-def snapshot(protocol: type) -> Snapshot:
+def snapshot(protocol: type, config: Any) -> Snapshot:
     """Return a digest of the data in each shared variable."""
     digester = _Digester(protocol)
-    state: Snapshot = {}
+    settings = {f"config.{name}": x for name, x in large_settings(config).items()}
+    digests = {name: digester.digest(name, x) for name, x in settings.items()}
+    state: Snapshot = {id(config): (config, digests)}
     known: dict[int, tuple[Any, bytes]] = {}  # many functions use one variable
     for owner, label in digester.owners:
         if id(owner) in state:
             continue
-        digests: dict[str, bytes] = {}
+        digests = {}
         state[id(owner)] = owner, digests
         for name, value in [(label, owner)] if label else _variables(owner, digester):
             if id(value) not in known:
@@ -191,21 +196,22 @@ def snapshot(protocol: type) -> Snapshot:
 
 
 def changes(
-    protocol: type[Any], before: Snapshot, accepted: Collection[str]
+    protocol: type[Any], config: Any, before: Snapshot, accepted: Collection[str]
 ) -> Iterator[Verdict]:
     """Yield an inconclusive verdict if a variable differs from the snapshot `before`.
 
     `accepted` names those that may change.
     """
     shared = _SHARED.setdefault(protocol, set())
-    for key, (_, digests) in snapshot(protocol).items():
+    for key, (_, digests) in snapshot(protocol, config).items():
         if key in before:  # else the run has imported or cached it
             shared.update(name for name, _ in digests.items() - before[key][1].items())
     if changed := sorted(shared.difference(accepted)):
         detail = (
             f"The variable {changed[0]} changed. All nodes share a global, a class "
-            "attribute, a closure or a default argument without a message, and it "
-            "survives crashes: create the value inside __init__. If the test shares it "
+            "attribute, a closure, a default argument or a large setting without a "
+            "message, and it survives crashes: create the value inside __init__. "
+            "If the test shares it "
             f"on purpose, pass accept_shared={[*accepted, changed[0]]} to the Trial."
         )
         if changed[1:]:

@@ -191,7 +191,10 @@ def own_state(record: RunRecord) -> Iterator[Verdict]:
     the test shares it on purpose, pass its name in ``accept_shared``.
     """
     yield from shared_variables.changes(
-        record.protocol, record.shared_before, record.accept_shared
+        record.protocol,
+        record.cluster.config,
+        record.shared_before,
+        record.accept_shared,
     )
     yield from record.files.verdicts(record.accept_shared)
 

@@ -128,7 +128,9 @@ class Execution:
         cluster = self.cluster
         has_started = False
         with self._limits() as guard:
-            shared_before = shared_variables.snapshot(self.trial.protocol)
+            shared_before = shared_variables.snapshot(
+                self.trial.protocol, cluster.config
+            )
             try:
                 cluster.start()
                 with cluster:

@@ -133,6 +133,7 @@ USER_LIST = collections.UserList()
 SLOTS = [0] * 5000
 BALANCES = dict.fromkeys(range(5000), 0)
 SEEN = set(range(-5000, 0))
+WINDOW = dict.fromkeys(range(5000))
 BLOCKS = [Block() for _ in range(2000)]
 append = [].append
 put = functools.partial(list.append, [])
@@ -150,6 +151,7 @@ SHARING = {
     "SLOTS": lambda node, x: SLOTS.__setitem__(1234, SLOTS[1234] + 1),
     "BALANCES": lambda node, x: BALANCES.update({1234: BALANCES[1234] + 1}),
     "SEEN": lambda node, x: SEEN.add(len(SEEN)),
+    "WINDOW": lambda node, x: WINDOW.setdefault(WINDOW.popitem()[0] + 1),
     "BLOCKS": lambda node, x: setattr(BLOCKS[1234], "parent", [BLOCKS[1234].parent]),
     "append": lambda node, x: append(x),
     "put": lambda node, x: put(x),
