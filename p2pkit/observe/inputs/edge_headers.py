@@ -118,6 +118,8 @@ def _titled_ends(titles: Sequence[str], wanted: set[str]) -> Sequence[int]:
 def _by_content(table: Table, header: bool | None) -> Table:
     """Compare the first row of several cells with the rows below it."""
     start = next((n for n, row in enumerate(table.rows) if len(row.cells) > 1), 0)
+    if header and start and is_count(table.rows[0]):
+        return table._replace(rows=table.rows[start:])
     first, *rest = table.rows[start:]
     titled = table._replace(rows=rest, titles=first.cells)
     if not rest or len(first.cells) == 1:
@@ -131,6 +133,11 @@ def _by_content(table: Table, header: bool | None) -> Table:
     if any(name in row.cells for row in rest for name in first.cells[:2]):
         return table._replace(rows=table.rows[start:]) if header else table
     return titled if header or _stands_out(first, titled) else table
+
+
+def is_count(row: Row) -> bool:
+    """Return whether a row holds one integer, as a count above the edges does."""
+    return len(row.cells) == 1 and row.cells[0].isdecimal()
 
 
 def _may_count(first: Row, rest: Table) -> bool:

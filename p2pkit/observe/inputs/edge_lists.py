@@ -32,6 +32,8 @@ def parse_edge_list(table: Table, options: Options) -> Iterator[Reading]:
     if is_stated:
         yield Reading(graph)
         return
+    if not ends and are_numbers(table.titles):
+        _require_equal_lengths(table)
     doubt = _doubt_about_names(table, graph, a, b) or tables.similar_names(graph.names)
     if not ends:
         doubt = doubt or _doubt_about_columns(table, a)
@@ -45,6 +47,11 @@ def edges_in_columns(table: Table, a: int, b: int) -> edges.Edges:
     """Return the edges whose ends are in two columns."""
     names = edges.plain_names(table.values(a, b))
     broken = {name for name in names if _NO_NAME.fullmatch(name)}
+    if broken and not table.titles and edge_headers.is_count(table.rows[0]):
+        raise FormatError(
+            f"{table.rows[0]} is no edge, and may count the nodes or edges: pass "
+            "header=True to read_topology to skip it"
+        )
     for row in table.rows if broken else ():
         for name in sorted(broken & {row.cell(a), row.cell(b)}):
             fault = f"has {name[:60]!r} for" if name else "lacks"
@@ -68,6 +75,22 @@ def _require_titles_for_all(table: Table) -> None:
         raise FormatError(
             f"{longer[0]} has more values than the header: give each column a title, "
             "and put a name in quotes if it holds a separator"
+        )
+
+
+def _require_equal_lengths(table: Table) -> None:
+    """Reject rows of unequal length, since a longer one may hold further edges."""
+    plain = [row for row in table.rows if not ATTRIBUTES.fullmatch(row.cell(2))]
+    if len({row.width for row in plain}) < 2:
+        return
+    shortest = min(plain, key=lambda row: row.width)
+    longest = max(plain, key=lambda row: len(row.cells))
+    if len(longest.cells) > shortest.width:
+        raise FormatError(
+            f"{longest} has more values than {shortest}, so they may be further "
+            "neighbors or parts of names: write one edge on each line, with quotes "
+            "around a name that holds a separator; or, if the first two values are the "
+            "whole edge, pass columns=(0, 1) to read_topology"
         )
 
 

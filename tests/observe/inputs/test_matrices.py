@@ -91,7 +91,7 @@ def test_a_matrix_numbered_on_one_side_is_read_after_either_advice(read, side):
 def test_a_list_that_resembles_a_matrix_is_read_with_its_format(read):
     lines = ["1 2 3", "0 1 2", "1 0 3", "2 3 0"]
 
-    with pytest.raises(P2PError, match="format= for a list"):
+    with pytest.raises(P2PError, match='one edge, pass format="edges"'):
         read(lines)
     assert edges(read(lines, format="edges")) == edges(nx.path_graph(4))
 

@@ -412,3 +412,36 @@ def test_dashes_in_a_matrix_with_a_zero_diagonal_are_no_arrows(tmp_path):
     path.write_text("0 12 - 8\n12 0 8 -\n- 8 0 8\n8 - 8 0\n")
 
     assert nx.is_isomorphic(read_topology(path), nx.cycle_graph(4))
+
+
+@pytest.mark.parametrize(
+    ("text", "cause"),
+    [
+        ("4\n1 2\n2 3\n3 4\n4 1\n", "line 1 .* header=True"),
+        (",a,,b\na,0,0,1\n,0,0,0\nb,1,0,0\n", "line 3 .* no label of its own"),
+        (",a,b,b\na,0,0,1\nb,0,0,0\nb,1,0,0\n", "line 4 .* no label of its own"),
+        ("5 3 1\n6 2 0\n6 5 4 1\n4 0\n3 2\n2 0\n2 1\n", "line 3 .* more values"),
+        ("0 1 0.25 2 0.3\n1 2 0.5 3 0.1\n2 3 0.7\n", "line 1 .* more values"),
+    ],
+)
+def test_a_refusal_names_its_cause_and_no_option_that_loses_edges(read, text, cause):
+    with pytest.raises(ValueError, match=cause) as refusal:
+        read(text)
+
+    assert 'format="edges"' not in str(refusal.value)
+
+
+@pytest.mark.parametrize(
+    ("text", "options"),
+    [
+        ("4\n1 4\n5 1\n2 3\n4 7\n", {"header": True}),
+        ("4\n2 3\n1 4\n5 1\n4 7\n", {"header": True}),
+        ("1 -> 4 90 0 -1\n5 -> 1 88 0 -1\n2 -> 3 41 0 -1\n4 -> 7 77 0 -1\n", {}),
+        ("1 4 90 0 -1\n5 1 88 0 -1\n2 3 41 0 -1\n4 7 77 0 -1\n", {"format": "edges"}),
+        ("1 4 0.5\n5 1\n2 3\n4 7 0.1\n", {"columns": (0, 1)}),
+        ("from to cost\n1 4 0.5\n5 1\n2 3\n4 7 0.1\n", {}),
+        ("1,4,0.5\n5,1,\n2,3,\n4,7,0.1\n", {}),
+    ],
+)
+def test_reads_edges_below_a_count_or_with_further_columns(read, text, options):
+    assert edges(read(text, **options)) == edges([(1, 4), (5, 1), (2, 3), (4, 7)])
