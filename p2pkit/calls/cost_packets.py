@@ -17,7 +17,7 @@ from p2pkit.calls.packets import costs_of
 from p2pkit.calls.summary import HEADERS, OVERHEAD, PARTS, WASTE, Account
 from p2pkit.cluster.telemetry.causes import identify
 from p2pkit.core import CaptureError
-from p2pkit.core._files import replace_file
+from p2pkit.core._files import save_file
 from p2pkit.core.errors import os_errors_as
 from p2pkit.observe.capture import pcapng, synthesis
 from p2pkit.observe.capture.balance import Balance
@@ -228,7 +228,7 @@ class Selection:
         balance = Balance(seen=kept, kept=kept)
         packets.protocol = self._capture.protocol
         with os_errors_as(CaptureError, f"{packets.path} cannot be written"):
-            replace_file(packets.path, b"".join(self._blocks(note.interface)))
+            save_file(packets.path, b"".join(self._blocks(note.interface)))
             checksum = checksum_of(packets.records)
             packets._is_running = False
             packets.note = replace(

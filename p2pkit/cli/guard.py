@@ -4,6 +4,7 @@ import functools
 import os
 import sys
 from collections.abc import Callable
+from pathlib import Path
 from typing import Any, NoReturn, ParamSpec
 
 from p2pkit import _addons
@@ -21,7 +22,8 @@ def guarded(command: Callable[P, None]) -> Callable[P, None]:
     """Turn a command's errors into a one-line message and an exit status.
 
     p2pkit's own errors, OS errors and missing dependencies are reported to the user;
-    any other exception is a bug and keeps its traceback.
+    any other exception is a bug and keeps its traceback. A leading ``~`` in a path is
+    expanded, which no shell does in ``--out=~/grades``.
     """
 
     @functools.wraps(command)
@@ -30,7 +32,8 @@ def guarded(command: Callable[P, None]) -> Callable[P, None]:
             if getattr(sys, name) is None:  # closed, or under pythonw
                 setattr(sys, name, open(os.devnull, "w", encoding="utf-8"))  # noqa: SIM115
         try:
-            command(*args, **kwargs)
+            expanded: Any = {name: _expanded(value) for name, value in kwargs.items()}
+            command(*args, **expanded)
         except KeyboardInterrupt:
             raise SystemExit(EXIT_INTERRUPTED) from None
         except BrokenPipeError:
@@ -46,6 +49,16 @@ def guarded(command: Callable[P, None]) -> Callable[P, None]:
             fail(str(error) or type(error).__name__)
 
     return run
+
+
+def _expanded(value: Any) -> Any:
+    if isinstance(value, list):
+        return [_expanded(item) for item in value]
+    if not isinstance(value, Path):
+        return value
+    from p2pkit.core._files import user_path  # not needed for --help
+
+    return user_path(value)
 
 
 def warn(message: str) -> None:

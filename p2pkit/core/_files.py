@@ -1,18 +1,34 @@
-"""Files on disk: recognizing archives, decoding text, replacing a file, and locking."""
+"""Files on disk: recognizing archives, decoding text, saving a file, and locking."""
 
 import errno
 import json
 import os
+import platform
+import re
 import stat
+import time
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
+from itertools import islice
 from pathlib import Path
+from zlib import crc32
 
 LOCK_SUFFIX = ".p2pkit-lock"
 
 _NO_LOCKS = (errno.ENOLCK, errno.ENOSYS, errno.ENOTSUP, errno.EOPNOTSUPP)
 """The errors of a file system that has no locks, such as some network shares."""
+
+_NOT_REPLACEABLE = (errno.EACCES, errno.EPERM, errno.EROFS, errno.EBUSY, errno.EINVAL)
+"""The errors of a read-only folder, another account's file, or a mounted file."""
+
+_DRAFT = re.compile(r"\.p2pkit-(?P<host>\w{8})-(?P<pid>\d{1,9})-\w{12}\.part")
+
+MAX_DRAFT_AGE_S = 3600
+"""When a draft is abandoned even if its process cannot be checked."""
+
+MAX_SCANNED_FILES = 1000
+"""Bounds the search for drafts, so that filling a folder takes linear time."""
 
 MAGICS = {
     b"PK\3\4": "zip", b"BZh": "bzip2", b"7z\xbc\xaf": "7-Zip", b"\xfd7zX": "xz",
@@ -50,43 +66,132 @@ def normalize_newlines(text: str) -> str:
     return text.replace("\r\n", "\n").replace("\r", "\n")
 
 
+def user_path(path: str | os.PathLike[str]) -> Path:
+    """Return a path that a user gave, with the home folder for a leading ``~``."""
+    if os.fspath(path) == Path(path).name != "~":  # a file such as ~draft.svg
+        return Path(path)
+    expanded = Path(os.path.expanduser(path))
+    # `Path` drops the dot of "./~", which a second call would then expand.
+    return expanded.absolute() if expanded.parts[:1] == ("~",) else expanded
+
+
+def save_file(path: Path, data: bytes) -> None:
+    """Write a user's file as `Path.write_bytes` does, and create missing folders.
+
+    A failure leaves the old file whole. So does a kill, unless the file must be written
+    in place to keep its links or its owner, or because its folder is read-only.
+    """
+    if not path.is_file():
+        replace_file(path, data)
+        return
+    with _errors_naming(path):
+        os.close(os.open(path, os.O_WRONLY))  # raises if it is read-only
+        is_descriptor = path.parent in (Path("/dev"), Path("/dev/fd"))
+        if path.stat().st_nlink == 1 and not is_descriptor:
+            try:
+                _replace(path, data, keeps_owner=True)
+            except OSError as error:
+                if error.errno not in _NOT_REPLACEABLE:
+                    raise
+            else:
+                return
+        _overwrite(path, data)
+
+
 def replace_file(
     path: Path, data: bytes, *, private: bool = False, durable: bool = False
 ) -> None:
-    """Write a file atomically, so that a failure leaves the old one whole.
+    """Write one of p2pkit's own files atomically, so that even a kill leaves it whole.
 
     It creates missing folders. Like an ordinary write, it follows a symbolic link and
     keeps the file's permissions. A `private` file is accessible only to its owner, and
     a `durable` one is on the disk before it replaces the old one.
     """
-    try:
+    with _errors_naming(path):
         if path.exists() and not path.is_file():  # a device or a pipe has to stay one
             path.write_bytes(data)
         else:
-            _replace(Path(os.path.realpath(path)), data, private, durable)
+            _replace(path, data, private=private, durable=durable)
+
+
+@contextmanager
+def _errors_naming(path: Path) -> Iterator[None]:
+    try:
+        yield
     except OSError as error:  # it names the draft, or for a full disk no file
         raise OSError(error.errno, error.strerror, str(path)) from None
 
 
-def _replace(target: Path, data: bytes, private: bool, durable: bool) -> None:
+def _replace(
+    path: Path,
+    data: bytes,
+    *,
+    private: bool = False,
+    durable: bool = False,
+    keeps_owner: bool = False,
+) -> None:
+    target = Path(os.path.realpath(path))
     target.parent.mkdir(parents=True, exist_ok=True)
-    keeps_mode = target.exists() and not private
+    old = target.stat() if target.exists() and not private else None
     mode = 0o600 if private else 0o666
-    if keeps_mode:
-        mode = stat.S_IMODE(target.stat().st_mode)
-    draft = target.with_name(f".{os.urandom(6).hex()}.part")
+    if old:
+        mode = stat.S_IMODE(old.st_mode)
+    host = f"{crc32(platform.node().encode()):08x}"
+    _remove_abandoned_drafts(target.parent, host)
+    draft = target.with_name(f".p2pkit-{host}-{os.getpid()}-{os.urandom(6).hex()}.part")
     try:
         with open(draft, "xb", opener=partial(os.open, mode=mode)) as file:
             file.write(data)
             if durable:
                 file.flush()
                 os.fsync(file.fileno())
+        new = draft.stat()
+        if old and keeps_owner and (new.st_uid, new.st_gid) != (old.st_uid, old.st_gid):
+            os.chown(draft, old.st_uid, old.st_gid)
         # The umask may have removed bits. Some file systems refuse every chmod.
-        if keeps_mode and stat.S_IMODE(draft.stat().st_mode) != mode:
+        if old and stat.S_IMODE(new.st_mode) != mode:
             draft.chmod(mode)
         draft.replace(target)
     finally:
         draft.unlink(missing_ok=True)
+
+
+def _overwrite(path: Path, data: bytes) -> None:
+    old = path.read_bytes() if os.access(path, os.R_OK) else None
+    try:
+        _write_in_place(path, data)
+    except BaseException:
+        if old is not None:
+            _write_in_place(path, old)
+        raise
+
+
+def _write_in_place(path: Path, data: bytes) -> None:
+    # Truncating first would give up the disk space that the old content needs.
+    with open(os.open(path, os.O_WRONLY | getattr(os, "O_BINARY", 0)), "wb") as file:
+        file.write(data)
+        file.truncate()
+
+
+def _remove_abandoned_drafts(folder: Path, host: str) -> None:
+    """Remove what killed saves left; being unable to must not fail this save."""
+    with suppress(OSError), os.scandir(folder) as entries:
+        for entry in islice(entries, MAX_SCANNED_FILES):
+            if not (draft := _DRAFT.fullmatch(entry.name)):
+                continue
+            with suppress(OSError):
+                is_old = time.time() - entry.stat().st_mtime > MAX_DRAFT_AGE_S
+                if is_old or (draft["host"] == host and _has_ended(int(draft["pid"]))):
+                    os.unlink(entry)
+
+
+def _has_ended(pid: int) -> bool:
+    try:
+        if os.name != "nt":  # where signal 0 is Ctrl-C
+            os.kill(pid, 0)
+    except ProcessLookupError:
+        return True
+    return False
 
 
 @contextmanager
@@ -97,6 +202,7 @@ def file_lock(path: Path, if_held: Exception) -> Iterator[None]:
     """
     from filelock import FileLock, SoftFileLock, Timeout  # slow to import
 
+    marker = path.with_name(f"{path.name}.pid")
     with ExitStack() as stack:
         try:
             try:
@@ -106,15 +212,29 @@ def file_lock(path: Path, if_held: Exception) -> Iterator[None]:
                 if error.errno not in _NO_LOCKS:
                     raise
                 _remove_lock_file(path)
-                marker = path.with_name(f"{path.name}.pid")
                 stack.enter_context(SoftFileLock(marker, blocking=False))
         except Timeout:
-            raise if_held from None
+            raise _with_holder(if_held, marker) from None
         # Removed while it is held, since filelock rejects a lock on a removed file.
         # Windows cannot remove an open file; there filelock does so on release.
         if os.name != "nt":
             stack.callback(_remove_lock_file, path)
         yield
+
+
+def _with_holder(refusal: Exception, marker: Path) -> Exception:
+    """Add the way out of a lock whose holder this host cannot check."""
+    try:
+        lines = marker.read_text("utf-8", "replace").splitlines()
+    except FileNotFoundError:
+        return refusal
+    except PermissionError:
+        lines = []
+    if lines[1:2] == [platform.node()]:
+        return refusal
+    holder = f"process {lines[0]} on {lines[1]}" if lines[1:] else "an unknown process"
+    advice = f"the lock is held by {holder}: if that has ended, delete {marker}"
+    return type(refusal)(f"{refusal}; {advice}")
 
 
 def _remove_lock_file(path: Path) -> None:

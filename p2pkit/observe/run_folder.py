@@ -17,7 +17,7 @@ from zlib import crc32
 import msgspec
 
 from p2pkit.core import ClusterError, Contact, Counters, Edge, Event, Record
-from p2pkit.core._files import replace_file
+from p2pkit.core._files import replace_file, user_path
 from p2pkit.core.complete_graph import Members, Others
 from p2pkit.core.driver import infrequent_gc
 from p2pkit.core.trace import Trace, kept
@@ -119,7 +119,7 @@ class Kept:
     _snapshot: Snapshot | None
 
     def __init__(self, folder: str | Path, *, max_bytes: int = MAX_FILE_BYTES) -> None:
-        path = Path(folder)
+        path = user_path(folder)
         try:
             self._load(path, max_bytes)
         except (RecursionError, MemoryError) as error:

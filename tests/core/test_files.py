@@ -5,10 +5,13 @@ import os
 import stat
 import subprocess
 import sys
+import tempfile
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import pytest
 
-from p2pkit.core._files import decode_text, file_lock, replace_file
+from p2pkit.core._files import decode_text, file_lock, replace_file, save_file
 
 posix = pytest.mark.skipif(os.name == "nt", reason="needs POSIX files")
 
@@ -57,14 +60,195 @@ def test_replacing_keeps_a_link_and_the_mode_unless_private(tmp_path, private, m
 
 
 @posix
-def test_a_pipe_is_written_to_and_not_replaced(tmp_path):
+@pytest.mark.parametrize("write", [replace_file, save_file])
+def test_a_pipe_is_written_to_and_not_replaced(tmp_path, write):
     os.mkfifo(tmp_path / "pipe")
     reader = os.open(tmp_path / "pipe", os.O_RDONLY | os.O_NONBLOCK)
 
-    replace_file(tmp_path / "pipe", b"data")
+    write(tmp_path / "pipe", b"data")
 
     with open(reader, "rb") as pipe:
         assert pipe.read() == b"data"
+
+
+NOBODY = 65534
+
+
+@pytest.fixture
+def folder():
+    """A folder of an account without root, which the test then runs as."""
+    is_root = os.geteuid() == 0
+    if is_root:
+        try:
+            os.seteuid(NOBODY)
+        except OSError:
+            pytest.skip("root is the only account")
+    try:
+        with tempfile.TemporaryDirectory(dir="/tmp") as name:
+            yield Path(name)
+    finally:
+        if is_root:
+            os.seteuid(0)
+
+
+def describe(folder):
+    """Return what a user can tell about each file, after opening it to its owner."""
+    files = {}
+    for path in folder.iterdir():
+        status = path.lstat()
+        path.chmod(0o600)
+        files[path.name] = status.st_mode, status.st_nlink, path.read_bytes()
+    return files
+
+
+@posix
+@pytest.mark.parametrize("data", [b"", b"longer than the old"])
+@pytest.mark.parametrize(
+    "prepare",
+    [
+        pytest.param(lambda path: path.unlink(), id="new"),
+        pytest.param(lambda path: path.chmod(0o600), id="private"),
+        pytest.param(lambda path: path.chmod(0o777), id="open to all"),
+        pytest.param(lambda path: path.chmod(0o444), id="read-only"),
+        pytest.param(lambda path: path.chmod(0o200), id="write-only"),
+        pytest.param(lambda path: path.parent.chmod(0o555), id="read-only folder"),
+        pytest.param(lambda path: os.link(path, f"{path}2"), id="hard link"),
+        pytest.param(lambda path: path.symlink_to(path.rename(f"{path}2")), id="link"),
+    ],
+)
+def test_saving_has_the_effect_of_an_ordinary_write(folder, prepare, data):
+    def effect(write):
+        path = folder / write.__name__ / "file"
+        path.parent.mkdir()
+        path.write_bytes(b"old")
+        prepare(path)
+        try:
+            write(path, data)
+        except PermissionError as error:
+            return error.filename == str(path), describe(path.parent)
+        modes = sorted(file.lstat().st_mode for file in path.parent.iterdir())
+        files = describe(path.parent)
+        return modes, {name: facts[1:] for name, facts in files.items()}
+
+    assert effect(save_file) == effect(Path.write_bytes)
+
+
+@posix
+def test_saving_keeps_the_owner(tmp_path):
+    path = tmp_path / "file"
+    path.write_bytes(b"old")
+    try:
+        os.chown(path, NOBODY, NOBODY)
+    except OSError:
+        pytest.skip("needs root and a second account")
+
+    save_file(path, b"new")
+
+    assert (path.stat().st_uid, path.stat().st_gid) == (NOBODY, NOBODY)
+    assert path.read_bytes() == b"new"
+
+
+@pytest.mark.parametrize("write", [replace_file, save_file])
+def test_saving_works_where_chmod_is_refused(tmp_path, monkeypatch, write):
+    def refuse(*_, **__):
+        raise PermissionError(errno.EPERM, "Operation not permitted")
+
+    monkeypatch.setattr(os, "chmod", refuse)
+    path = tmp_path / "new" / "folders" / ("n" * 100)
+
+    write(path, b"old")
+    write(path, b"new")
+
+    assert [file.read_bytes() for file in path.parent.iterdir()] == [b"new"]
+
+
+@posix
+def test_saves_at_the_same_time_do_not_mix(tmp_path):
+    contents = [bytes([n]) * 100_000 for n in range(40)]
+
+    with ThreadPoolExecutor(4) as pool:
+        list(pool.map(save_file, [tmp_path / "file"] * 40, contents))
+
+    (file,) = tmp_path.iterdir()
+    assert file.read_bytes() in contents
+
+
+SAVER = """
+import pathlib, resource, signal, sys
+from p2pkit.core._files import save_file
+signal.signal(signal.SIGXFSZ, getattr(signal, sys.argv[2]))
+resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
+resource.setrlimit(resource.RLIMIT_FSIZE, (100, 100))
+save_file(pathlib.Path(sys.argv[1]), bytes(int(sys.argv[3])))
+"""
+
+
+def save_in_child(path, on_limit, size_bytes, **options):
+    command = [sys.executable, "-B", "-c", SAVER, path, on_limit, str(size_bytes)]
+    return subprocess.run(command, stderr=subprocess.PIPE, text=True, **options)
+
+
+@posix
+@pytest.mark.sockets
+@pytest.mark.parametrize("old", [b"old", b"old" * 100], ids=["short", "long"])
+def test_a_failed_write_in_place_restores_the_file(tmp_path, old):
+    path = tmp_path / "file"
+    path.write_bytes(old)
+    os.link(path, tmp_path / "link")
+
+    assert f"File too large: '{path}'" in save_in_child(path, "SIG_IGN", 200).stderr
+    assert [file.read_bytes() for file in tmp_path.iterdir()] == [old, old]
+
+
+@posix
+@pytest.mark.sockets
+def test_the_drafts_of_killed_saves_do_not_pile_up(tmp_path):
+    for name in "ab":
+        assert save_in_child(tmp_path / name, "SIG_DFL", 200).returncode < 0
+        assert [file.suffix for file in tmp_path.iterdir()] == [".part"]
+
+    save_file(tmp_path / "c", b"")
+
+    assert os.listdir(tmp_path) == ["c"]
+
+
+def test_the_draft_of_another_host_is_removed_once_it_is_old(tmp_path):
+    draft = tmp_path / ".p2pkit-00000000-99999999-0123456789ab.part"
+    download = tmp_path / ".video.part"
+    draft.touch()
+    download.touch()
+    save_file(tmp_path / "file", b"")
+    assert draft.exists()
+
+    for path in draft, download:
+        os.utime(path, (1e9, 1e9))
+    save_file(tmp_path / "file", b"")
+
+    assert (draft.exists(), download.exists()) == (False, True)
+
+
+@posix
+@pytest.mark.sockets
+def test_saving_to_stdout_reaches_the_file_that_it_is_redirected_to(tmp_path):
+    with (tmp_path / "out").open("w+b") as out:
+        save_in_child("/dev/stdout", "SIG_IGN", 5, stdout=out, check=True)
+        out.seek(0)
+        assert out.read() == bytes(5)
+
+
+@posix
+def test_the_lock_of_another_host_names_its_holder_and_its_file(tmp_path, monkeypatch):
+    def no_locks(*_):
+        raise OSError(errno.ENOLCK, "No locks available")
+
+    monkeypatch.setattr("fcntl.flock", no_locks)
+    (tmp_path / "lock.pid").write_text("77\nelsewhere\n")
+
+    with (
+        pytest.raises(ValueError, match=r"busy; .* 77 on elsewhere.*lock\.pid"),
+        file_lock(tmp_path / "lock", ValueError("busy")),
+    ):
+        pass
 
 
 HOLDER = """

@@ -16,7 +16,7 @@ import msgspec
 from p2pkit.classroom.published import Row, experiment
 from p2pkit.cli.guard import FAILED, fail, say, warn
 from p2pkit.core import LabError
-from p2pkit.core._files import replace_file
+from p2pkit.core._files import save_file
 from p2pkit.core.libraries import install_line, load
 
 COLUMNS = (23, 20, 11, 22, 4)
@@ -71,7 +71,7 @@ def run_bench(
         figure: Any = heat_map(finished).figure
         picture = io.BytesIO()
         figure.savefig(picture, format=out.suffix[1:] or None, bbox_inches="tight")
-        replace_file(out, picture.getvalue())
+        save_file(out, picture.getvalue())
         (warn if as_json else say)(f"The heat map is in {out}.")
     if not all(verdicts):
         raise SystemExit(FAILED)

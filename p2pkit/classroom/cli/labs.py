@@ -157,10 +157,10 @@ def release(
             advance(recipient)
     say(f"{pluralize(len(students), 'student')} in {target}")
     if archive:
-        from p2pkit.core._files import replace_file
+        from p2pkit.core._files import save_file
 
         sheet = group.sheets.get(chosen[0], group.roster)
-        replace_file(archive, handout_zip(target, chosen, sheet))
+        save_file(archive, handout_zip(target, chosen, sheet))
         say(f"wrote {archive}")
 
 
@@ -196,7 +196,7 @@ def similar(
     from p2pkit.classroom.grading.comparison import compare
     from p2pkit.classroom.lab_files import released
     from p2pkit.classroom.labs.wording import pluralize
-    from p2pkit.core._files import replace_file
+    from p2pkit.core._files import save_file
 
     settings = settings_of(
         settings_file, course=course, out=out, roster=roster, column=column, names=names
@@ -210,7 +210,7 @@ def similar(
             handout = released(group.course.source(slug))
             pairs, page = compare(of_lab, handout, threshold, collection.remarks)
             path = settings.out / "similarity" / f"{slug}.html"
-            replace_file(path, page.encode())
+            save_file(path, page.encode())
             for pair in pairs:
                 say(f"{slug}: {pair.one} and {pair.other} share {pair.share:.0%}")
             say(f"{slug}: {pluralize(len(pairs), 'similar pair')}: see {path}")

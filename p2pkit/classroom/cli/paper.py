@@ -62,7 +62,7 @@ def paper(
         sheets_html,
     )
     from p2pkit.classroom.paper.topics import TOPICS, require_topic
-    from p2pkit.core._files import replace_file
+    from p2pkit.core._files import save_file
 
     if not TEST_NAME.fullmatch(test):
         fail(f"cannot name a test {test!r}: use at most 40 letters, digits, - and _")
@@ -107,8 +107,8 @@ def paper(
             "sheets is printed"
         )
     prepare_output(settings.out)
-    replace_file(key_file, key)
-    replace_file(sheets_file, sheets_html(test, sheets).encode())
+    save_file(key_file, key)
+    save_file(sheets_file, sheets_html(test, sheets).encode())
     say(f"{pluralize(len(sheets), 'sheet')} on {', '.join(chosen)}: {sheets_file}")
     say(f"the key, for you alone: {key_file}")
 

@@ -12,6 +12,7 @@ from p2pkit.classroom.form.page import LabPage, StudentPage
 from p2pkit.classroom.grading.settings import FILE
 from p2pkit.classroom.widgets.output import column, html_widget
 from p2pkit.core import LabError
+from p2pkit.core._files import user_path
 from p2pkit.core.libraries import load
 from p2pkit.view.frontends.comms import skip_cell_hooks
 
@@ -42,8 +43,8 @@ def grading_form(
         The form, which a notebook displays.
     """
     passed = {"course": course, "out": out}
-    folders = {name: Path(folder) for name, folder in passed.items() if folder}
-    return _Form(Path(settings), folders).box
+    folders = {name: user_path(folder) for name, folder in passed.items() if folder}
+    return _Form(user_path(settings), folders).box
 
 
 class _Form:

@@ -21,6 +21,7 @@ from p2pkit.classroom.lab_files import Course, export, module_text
 from p2pkit.classroom.lab_files.verify import read_wrong
 from p2pkit.classroom.labs import find
 from p2pkit.core import LabError
+from p2pkit.core._files import user_path
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -32,7 +33,7 @@ def grades(path: str | Path) -> list[Result]:
     Raises `LabError` if there is no such file, or it is malformed.
     """
     try:
-        return decode_results(Path(path).read_bytes())
+        return decode_results(user_path(path).read_bytes())
     except FileNotFoundError:
         reason = f"there is no {path}: grade first, p2pkit grade SUBMISSIONS..."
     except msgspec.DecodeError as error:
@@ -61,7 +62,7 @@ def sources_of(places: Sequence[str | Path], slug: str) -> dict[str, str]:
     """
     sources: dict[str, str] = {}
     for place in places:
-        for submission in submissions.found([Path(place)], [slug])[0]:
+        for submission in submissions.found([user_path(place)], [slug])[0]:
             if submission.student not in sources:
                 # The grading report gives the reason
                 with suppress(notebooks.Unreadable):

@@ -17,6 +17,7 @@ from p2pkit.classroom.grading.platforms import Platform
 from p2pkit.classroom.lab_files.rosters import STUDENT
 from p2pkit.classroom.lab_files.tables import text_of
 from p2pkit.core import LabError
+from p2pkit.core._files import user_path
 
 FILE = Path("course.toml")
 """The default settings file, in the current folder."""
@@ -139,12 +140,12 @@ def settings_in(path: Path | None = None) -> Settings:
     """
     if path is None and not FILE.is_file():
         return Settings()
-    path = path or FILE
+    path = user_path(path or FILE)
     folder = path.parent
 
     def decode(kind: type, value: Any) -> Any:
         if kind is Path and isinstance(value, str):
-            return folder / Path(value).expanduser()
+            return folder / user_path(value)
         reason = f"expected a file name in quotes, got {value!r}"
         raise ValueError(reason)
 

@@ -25,6 +25,7 @@ from p2pkit.core import (
     format_address,
     validate,
 )
+from p2pkit.core._files import user_path
 from p2pkit.core.errors import close_on_error, os_errors_as
 from p2pkit.net._clocks import wall_offset_s
 from p2pkit.net.node import WireCount
@@ -96,9 +97,9 @@ class Capture:
         with reserved(self.packets, overwrite=self._overwrite):
             self.packets.protocol = self._run.wire_class
             self._run.captured = weakref.ref(self.packets)
-            self._spec.path = spare_old_file(self.packets)
             self._spec.set_clock()
             with os_errors_as(CaptureError, f"{self.packets.path} cannot be written"):
+                self._spec.path = spare_old_file(self.packets)
                 self._source = open_source(self._spec, self._source_name)
             run = self._run
             source = self._source
@@ -180,7 +181,7 @@ def _source_names(names: Names) -> dict[str, str]:
 def empty_packets(path: str | os.PathLike[str] | None) -> Packets:
     """Return empty `Packets` at `path`, or in a temporary file deleted with them."""
     if path is not None:
-        return Packets(Path(path).absolute())  # survives %cd
+        return Packets(user_path(path).absolute())  # survives %cd
     folder = tempfile.mkdtemp(prefix="p2pkit-capture-")
     packets = Packets(Path(folder) / "capture.pcapng")
     remove: Callable[..., None] = shutil.rmtree

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from p2pkit.core import LabError
-from p2pkit.core._files import replace_file
+from p2pkit.core._files import save_file
 from p2pkit.core.errors import os_errors_as
 from p2pkit.harness.exhaustive import narration
 from p2pkit.harness.exhaustive.bounds import Bounds
@@ -198,7 +198,7 @@ def save(result: Exploration, path: Path, command: str) -> None:
     below = f"<h2>To replay this run</h2>{wrap}{escape(command)}</pre>"
     below += f"{BEGIN}{escape(json.dumps(stored))}{END}"
     page = write_page(diagram.diagram.svg(live=True), texts, title, above, below)
-    replace_file(path, page.encode())
+    save_file(path, page.encode())
 
 
 def read(path: Path) -> tuple[Bounds, list[str], int] | None:

@@ -11,6 +11,7 @@ from typing import IO
 
 from p2pkit.cluster.processes.programs import start_program
 from p2pkit.core import RequestTimeout, SpawnFailed
+from p2pkit.core._files import user_path
 
 MAX_BUFFERED_BYTES = 64 * 2**20
 """Maximum length of a line, and of the input that a process has not read."""
@@ -31,7 +32,7 @@ EXIT_TIMEOUT_S = 2.0
 
 def find_program(name: str) -> str:
     """Return the absolute path of a program; raise `SpawnFailed` if it cannot run."""
-    path = Path(name).expanduser()
+    path = user_path(name)
     if not path.is_file():
         path = Path(shutil.which(name) or path)
     if problem := _why_not_runnable(path):

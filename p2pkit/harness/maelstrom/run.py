@@ -10,6 +10,7 @@ from pathlib import Path
 from p2pkit.cluster import Cluster
 from p2pkit.cluster.injection.schedule import follow
 from p2pkit.core import LabError
+from p2pkit.core._files import user_path
 from p2pkit.core.driver import infrequent_gc, seeded
 from p2pkit.harness.checkers import judging
 from p2pkit.harness.checkers.eventual import violation
@@ -307,17 +308,18 @@ def _check_recovery(
 def _new_folder(options: Options) -> Path:
     """Make the folder of a run, and point ``latest`` in the store at it."""
     stamp = datetime.now().strftime("%Y%m%dT%H%M%S.%f")
-    folder = options.store / options.workload / stamp
+    store = user_path(options.store)
+    folder = store / options.workload / stamp
     try:
         (folder / "node-logs").mkdir(parents=True)
     except OSError as error:
         reason = f"cannot create {folder}: {error.strerror}; choose another --store"
         raise LabError(reason) from None
-    latest = options.store / "latest"
+    latest = store / "latest"
     with suppress(OSError):  # a convenience; some file systems have no links
         if latest.is_symlink():
             latest.unlink()
-        latest.symlink_to(folder.relative_to(options.store))
+        latest.symlink_to(folder.relative_to(store))
     return folder
 
 

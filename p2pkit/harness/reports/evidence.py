@@ -21,7 +21,7 @@ from typing import Any, NamedTuple
 
 from p2pkit.cluster.processes.pickling import pack, unpack
 from p2pkit.core import Codec, LabError, Protocol
-from p2pkit.core._files import replace_file
+from p2pkit.core._files import save_file, user_path
 from p2pkit.core._user_code import is_user_file
 from p2pkit.core.canonical import canonical
 from p2pkit.core.errors import os_errors_as
@@ -85,7 +85,7 @@ def save(trial: Trial, played: Played, path: Path, command: str) -> None:
     more.append(f"{BEGIN}{escape(played.case.text())}{END}")
     more.append(origin_html(played))
     html = render_page(Timeline(played, trial.protocol.codec), more)
-    replace_file(Path(path), html.encode())
+    save_file(user_path(path), html.encode())
 
 
 def write(
@@ -103,7 +103,7 @@ def write(
         section(*titled_text)
         for titled_text in (*sections, ("To run this test again", command))
     ]
-    replace_file(Path(path), render_page(Timeline(played, codec), more).encode())
+    save_file(user_path(path), render_page(Timeline(played, codec), more).encode())
 
 
 def _is_complete(overlay: Snapshot) -> bool:
@@ -149,7 +149,7 @@ def shrink_advice(command: str) -> str:
 def read(path: Path) -> Case:
     """Return the replay inputs embedded in a report, or raise `LabError`."""
     with os_errors_as(LabError, f"cannot read the report {path}"):
-        text = Path(path).read_text(encoding="utf-8", errors="replace")
+        text = user_path(path).read_text(encoding="utf-8", errors="replace")
     _, marker, rest = text.partition(BEGIN)
     if not marker:
         reason = f"{path} contains no run to replay: give a report of p2pkit test"

@@ -1,12 +1,12 @@
 """Add the verdict and the evidence of a trial to pytest's report of a test."""
 
 import shlex
-from pathlib import Path
 from tempfile import mkdtemp
 from zlib import crc32
 
 import pytest
 
+from p2pkit.core._files import user_path
 from p2pkit.harness.reports import evidence
 from p2pkit.harness.trials.trial import Broken, Inconclusive
 
@@ -24,7 +24,7 @@ def extend(
     try:
         chosen_folder = item.config.getoption("--p2pkit-evidence")
         cache = getattr(item.config, "cache", None)  # absent with -p no:cacheprovider
-        folder = Path(
+        folder = user_path(
             chosen_folder or (cache.mkdir("p2pkit") if cache else mkdtemp("-p2pkit"))
         )
         folder.mkdir(parents=True, exist_ok=True)

@@ -28,6 +28,7 @@ from p2pkit.core import (
     TransportError,
     brief,
 )
+from p2pkit.core._files import user_path
 from p2pkit.harness.servers.interface import Interface, PacketCodec, destination
 
 POLL_S = 0.05
@@ -268,4 +269,4 @@ def validated_argv(argv: Any, wanted: str) -> list[str]:
         raise TypeError(reason)
     name, *rest = map(str, argv)
     # The program runs in its node's folder, so resolve "./server" beforehand.
-    return [str(Path(name).absolute()) if os.sep in name else name, *rest]
+    return [str(user_path(name).absolute()) if os.sep in name else name, *rest]

@@ -14,14 +14,13 @@ import socket
 import struct
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field, replace
-from pathlib import Path
 from typing import NamedTuple, TypeVar
 
 import numpy as np
 from numpy.typing import NDArray
 
 from p2pkit.core import CaptureError
-from p2pkit.core._files import archive_format
+from p2pkit.core._files import archive_format, user_path
 from p2pkit.observe.capture.contents import read_contents
 from p2pkit.observe.capture.pcapng import (
     INTERFACE,
@@ -122,7 +121,7 @@ def read_records(path: str | os.PathLike[str], max_rings: int = 0) -> Records:
     many of its last ring blocks (1 MiB each) to read; 0 means all. Raises
     `CaptureError` if the file is empty, cannot be opened, or is not a capture.
     """
-    path = Path(path)
+    path = user_path(path)
     data, damage = read_contents(path, max_rings)
     signature = data[:SIGNATURE_BYTES].tobytes()
     _require_capture(signature, path.name)

@@ -10,17 +10,19 @@ import os
 import shutil
 import subprocess
 import sys
+import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from importlib import import_module
 from itertools import compress, count, islice
+from operator import attrgetter
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple, Self, cast, overload
 
 import msgspec
 
 from p2pkit.core import CaptureError, Codec, Counters, validate
-from p2pkit.core._files import decode_text, replace_file
+from p2pkit.core._files import decode_text, save_file, user_path
 from p2pkit.core.errors import os_errors_as
 from p2pkit.core.libraries import install_line
 from p2pkit.observe.capture.balance import Balance
@@ -78,7 +80,7 @@ class Packets:
     protocol: type[Any] | str | None = None
 
     def __init__(self, path: str | os.PathLike[str]) -> None:
-        self.path = Path(path)
+        self.path = user_path(path)
         self.note: Note | None = None
         self._why_no_note = "the file was made elsewhere"
         self._is_running = False  # while it is, results follow the file
@@ -549,7 +551,7 @@ def metadata_path(path: Path) -> Path:
 def write(path: Path, note: Note) -> None:
     """Write a capture's metadata to a JSON file next to the capture file."""
     data = msgspec.json.format(msgspec.json.encode(note), indent=2)
-    replace_file(metadata_path(path), data + b"\n")
+    save_file(metadata_path(path), data + b"\n")
 
 
 def read(path: Path) -> Note | None:
@@ -610,10 +612,25 @@ def spare_old_file(packets: Packets) -> Path:
     """Return the file to record into: a draft, if the path holds an old capture."""
     path = packets.path
     if path.is_file() and path.stat().st_size:
+        path.open("ab").close()  # raises if it is read-only
         packets._replaces = path
         draft = f"{path.stem}.{os.urandom(4).hex()}{path.suffix}"
-        packets.path = path.resolve().with_name(draft)
+        folder = path.resolve().parent
+        if not os.access(folder, os.W_OK):
+            folder = Path(tempfile.gettempdir())
+        packets.path = folder / draft
     return packets.path
+
+
+def _move(draft: Path, old: Path) -> None:
+    """Rename a draft, or copy it if the old file would lose its owner or its links."""
+    identity = attrgetter("st_uid", "st_gid", "st_nlink")
+    if draft.parent == old.parent and identity(draft.stat()) == identity(old.stat()):
+        shutil.copymode(old, draft)
+        draft.replace(old)
+    else:
+        save_file(old, draft.read_bytes())
+        draft.unlink()
 
 
 def _replace_old_file(packets: Packets, old: Path, balance: Balance) -> str:
@@ -621,11 +638,10 @@ def _replace_old_file(packets: Packets, old: Path, balance: Balance) -> str:
     packets._replaces = None
     if "could not be written" not in balance.trouble:
         with suppress(OSError):  # as on Windows, while Wireshark has the old one open
-            shutil.copymode(old, packets.path)
-            packets.path.replace(old.resolve())
+            _move(packets.path, old.resolve())
             packets.path = old
             return ""
-    return f"; {old} is unchanged, and this capture is in {packets.path.name}"
+    return f"; {old} is unchanged, and this capture is in {packets.path}"
 
 
 def require_free_path(path: Path, *, overwrite: bool) -> None:

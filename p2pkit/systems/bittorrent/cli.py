@@ -28,7 +28,7 @@ from p2pkit.cli.node import (
     run_loop,
 )
 from p2pkit.core import Address, LocalProtocolError, Operation, P2PError, parse_address
-from p2pkit.core._files import replace_file
+from p2pkit.core._files import replace_file, user_path
 from p2pkit.net import Network
 from p2pkit.net.node import NetNode, stream_socket
 from p2pkit.systems._downloads import describe_rename, safe_name
@@ -204,7 +204,7 @@ def _read(torrent: str) -> Magnet | Metainfo:
         return Magnet.read(torrent)
     if re.fullmatch(r"[0-9a-fA-F]{40}", torrent) and not Path(torrent).exists():
         return Magnet(bytes.fromhex(torrent))
-    return _read_torrent(Path(torrent))
+    return _read_torrent(user_path(torrent))
 
 
 def _read_torrent(path: Path) -> Metainfo:

@@ -23,6 +23,7 @@ from p2pkit.cli.node import (
     run_loop,
 )
 from p2pkit.core import Address, Operation, Record
+from p2pkit.core._files import user_path
 from p2pkit.net import Network
 from p2pkit.net.node import NetNode
 from p2pkit.systems._downloads import describe_rename, lock_download, safe_name
@@ -85,7 +86,7 @@ def run_get(
 ) -> None:
     """Download a CID into a folder, resuming an earlier attempt, or unpack a CAR."""
     if what.lower().endswith(".car") and not (peers or bootstrap):
-        with Path(what).open("rb") as file, open_blocks(folder) as stored:
+        with user_path(what).open("rb") as file, open_blocks(folder) as stored:
             for root in import_car(file, stored):
                 write_path(root, stored, folder / str(root), warn)
                 _report(root, folder / str(root), 0)

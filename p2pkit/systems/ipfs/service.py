@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import IO
 
 from p2pkit.core import LocalProtocolError
+from p2pkit.core._files import user_path
 from p2pkit.core.errors import os_errors_as
 from p2pkit.systems._downloads import describe_rename, local_names
 from p2pkit.systems.ipfs.protocol import car
@@ -96,7 +97,7 @@ def add_path(
         with path.open("rb") as file:
             return importer.file(file)
 
-    return link(Path(path)).cid
+    return link(user_path(path)).cid
 
 
 def has_cid(path: Path, cid: Cid) -> bool:
@@ -119,7 +120,7 @@ def write_path(
     `on_rename` gets a message for each name that cannot be kept on this disk.
     """
     measure(blocks, root)
-    path = Path(path)
+    path = user_path(path)
     with tempfile.TemporaryDirectory(".part", ".", path.parent) as scratch:
         _extract(root, blocks, extracted := Path(scratch, path.name), on_rename)
         if not os.path.lexists(path):

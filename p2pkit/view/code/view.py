@@ -11,7 +11,7 @@ from typing import Any, Self
 
 from p2pkit.cluster import Cluster
 from p2pkit.core import LocalProtocolError
-from p2pkit.core._files import replace_file
+from p2pkit.core._files import save_file, user_path
 from p2pkit.core._guests import refuse_guest
 from p2pkit.core.errors import close_on_error
 from p2pkit.protocols.registry import require_protocol
@@ -186,13 +186,13 @@ class CodeView(LiveView):
 
     def save(self, path: str | Path, *, autoplay: bool = False) -> Path:
         """Save all steps as one HTML page, which has the source and needs no server."""
-        path = Path(path)
+        path = user_path(path)
         if path.suffix != ".html":
             reason = (
                 f"{path.name} should end in .html: a view of code is saved as a page"
             )
             raise LocalProtocolError(reason)
-        replace_file(path, recording.page_of(self._code.hello(live=False)).encode())
+        save_file(path, recording.page_of(self._code.hello(live=False)).encode())
         return path
 
     def close(self) -> None:

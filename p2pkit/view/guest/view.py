@@ -9,7 +9,7 @@ from typing import Any, NamedTuple, NoReturn
 
 from p2pkit.cluster.room.guest import Guest
 from p2pkit.core import LocalProtocolError
-from p2pkit.core._files import replace_file
+from p2pkit.core._files import save_file, user_path
 from p2pkit.core.errors import close_on_error
 from p2pkit.view.frontends.live_view import CellOutput, LiveView
 from p2pkit.view.frontends.server import Page
@@ -66,14 +66,14 @@ class GuestView(LiveView):
 
     def save(self, path: str | Path, *, autoplay: bool = False) -> Path:
         """Save the view as it is now, as one HTML page."""
-        path = Path(path)
+        path = user_path(path)
         if path.suffix != ".html":
             reason = (
                 f"{path.name} should end in .html: a guest's view is saved as a page"
             )
             raise LocalProtocolError(reason)
         self._own.update()
-        replace_file(path, recording.page_of(self._own.hello(live=False)).encode())
+        save_file(path, recording.page_of(self._own.hello(live=False)).encode())
         return path
 
     def play(self, *_: Any, **__: Any) -> NoReturn:

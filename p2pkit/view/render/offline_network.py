@@ -4,13 +4,12 @@ import copy
 import re
 import webbrowser
 from collections.abc import Iterable
-from pathlib import Path
 from typing import Any
 
 from pyvis.network import Network
 
 from p2pkit.core import LocalProtocolError
-from p2pkit.core._files import replace_file
+from p2pkit.core._files import save_file, user_path
 from p2pkit.view.model.picture import Swatch
 from p2pkit.view.render.network import ROUTE_PREFIX, link_id, thinned
 from p2pkit.view.render.svg import legend_symbol
@@ -88,7 +87,7 @@ class OfflineNetwork(Network):  # type: ignore[misc]
     ) -> None:
         """Write the page to the file `name`."""
         # pyvis writes in the locale's encoding, which fails on Windows.
-        path = Path(name)
-        replace_file(path, self.generate_html(path.name, local, notebook).encode())
+        path = user_path(name)
+        save_file(path, self.generate_html(path.name, local, notebook).encode())
         if open_browser:
             webbrowser.open(path.resolve().as_uri())

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from p2pkit.core import LocalProtocolError
-from p2pkit.core._files import replace_file
+from p2pkit.core._files import save_file, user_path
 from p2pkit.core.libraries import load
 from p2pkit.view.model.layout import Position, angle_in_turns, spread_on_circle
 from p2pkit.view.model.links import link_opacity
@@ -846,12 +846,12 @@ class Drawn:
         LocalProtocolError
             If the name ends in none of these.
         """
-        require_suffix(path := Path(path))
+        require_suffix(path := user_path(path))
         if path.suffix == ".png":
-            replace_file(path, svg_to_png(self.svg()))
+            save_file(path, svg_to_png(self.svg()))
         else:
             text = self.html() if path.suffix == ".html" else self.svg()
-            replace_file(path, text.encode())
+            save_file(path, text.encode())
         return path
 
 
