@@ -59,7 +59,7 @@ def back_up_and_restore(cluster, path):
 
 def capture(cluster, path):
     with cluster.capture(path, source="tap", overwrite=True):
-        cluster[0].put("key", b"value")
+        cluster[0].put(b"value")
 
 
 def replay_churn(cluster, path):

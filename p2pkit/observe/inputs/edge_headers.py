@@ -118,8 +118,6 @@ def _titled_ends(titles: Sequence[str], wanted: set[str]) -> Sequence[int]:
 def _by_content(table: Table, header: bool | None) -> Table:
     """Compare the first row of several cells with the rows below it."""
     start = next((n for n, row in enumerate(table.rows) if len(row.cells) > 1), 0)
-    if header and start and is_count(table.rows[0]):
-        return table._replace(rows=table.rows[start:])
     first, *rest = table.rows[start:]
     titled = table._replace(rows=rest, titles=first.cells)
     if not rest or len(first.cells) == 1:
@@ -130,9 +128,17 @@ def _by_content(table: Table, header: bool | None) -> Table:
         return titled
     if _may_count(first, titled):
         raise FormatError(f"{first} may count the nodes and edges: {HEADER_HINT}")
-    if any(name in row.cells for row in rest for name in first.cells[:2]):
+    if _is_edge(first, titled, is_below_count=is_count(table.rows[0])):
         return table._replace(rows=table.rows[start:]) if header else table
     return titled if header or _stands_out(first, titled) else table
+
+
+def _is_edge(first: Row, rest: Table, *, is_below_count: bool) -> bool:
+    """Return whether a row shares a name with the rest, or is alike below a count."""
+    ends = first.cells[:2]
+    if is_below_count and kinds_of(ends) <= kinds_of(rest.values(0, 1)):
+        return True
+    return any(name in row.cells for row in rest.rows for name in ends)
 
 
 def is_count(row: Row) -> bool:

@@ -436,6 +436,7 @@ def test_a_refusal_names_its_cause_and_no_option_that_loses_edges(read, text, ca
     [
         ("4\n1 4\n5 1\n2 3\n4 7\n", {"header": True}),
         ("4\n2 3\n1 4\n5 1\n4 7\n", {"header": True}),
+        ("4\nleft right\n2 3\n1 4\n5 1\n4 7\n", {"header": True}),
         ("1 -> 4 90 0 -1\n5 -> 1 88 0 -1\n2 -> 3 41 0 -1\n4 -> 7 77 0 -1\n", {}),
         ("1 4 90 0 -1\n5 1 88 0 -1\n2 3 41 0 -1\n4 7 77 0 -1\n", {"format": "edges"}),
         ("1 4 0.5\n5 1\n2 3\n4 7 0.1\n", {"columns": (0, 1)}),
