@@ -9,6 +9,8 @@ from typing import Literal
 
 from msgspec import Struct, field
 
+from p2pkit.core.hops import hops_to_reach
+
 Shape = Literal["spreads", "passed", "lookup", "other"]
 """Its layout: nodes multiply its messages, pass each on, or are asked about a key."""
 
@@ -140,8 +142,12 @@ class CallSummary(Struct, kw_only=True):
     @property
     def hops(self) -> int:
         """The most hops that it took to reach a node of its route."""
-        firsts = (message.hop for message in self.messages if message.is_first)
-        return max(firsts, default=0)
+        return hops_of_route(message for message in self.messages if message.is_first)
+
+
+def hops_of_route(messages: Iterable[CallMessage]) -> int:
+    """Return the most hops after which these messages first went to a node."""
+    return hops_to_reach((message.target, message.hop) for message in messages)
 
 
 def summarize_hops(forward: Iterable[CallMessage]) -> list[HopSummary]:

@@ -7,7 +7,7 @@ from typing import Any
 
 from msgspec import Struct
 
-from p2pkit.calls.summary import DOWN, USEFUL, CallSummary
+from p2pkit.calls.summary import DOWN, USEFUL, CallSummary, hops_of_route
 from p2pkit.cluster.telemetry.standing import BUILT_IN_TITLES
 from p2pkit.core import Address, Contact, Id, brief, short
 from p2pkit.protocols.wording import counted, listed
@@ -228,7 +228,7 @@ def _reach(summary: CallSummary, until: str) -> str:
         return f"sent {counted(len(summary.messages), 'message')}"
     if summary.has_open_requests and not summary.may_have_more_hops:
         asked = {message.target for message in summary.forward}
-        hops = counted(max(message.hop for message in summary.forward), "hop")
+        hops = counted(hops_of_route(summary.forward), "hop")
         return f"asked {len(asked):,} of {counted(summary.others, 'other')} in {hops}"
     may_be_more = (
         summary.is_lower_bound and summary.reached < summary.others and not until

@@ -5,7 +5,7 @@ its request. What a timer sends, such as a retransmission, follows whatever set 
 timer. Nodes apply this to their `Step` records, and ``calls/hops.py`` to a cause log.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from typing import NamedTuple
 
@@ -107,6 +107,17 @@ def step_of_peer(steps: Sequence[Step], peer: Contact) -> int:
     # Else a reply has named it; which one is certain only if it asked one at a time.
     is_sequential = len({step.parent for step in answered.values()}) == len(answered)
     return last_answer(steps) if is_sequential else 0
+
+
+def hops_to_reach(arrivals: Iterable[tuple[object, int]]) -> int:
+    """Return the most hops after which a node was first reached; 0 if none was.
+
+    `arrivals` has the receiver and the hop of each message, earliest first.
+    """
+    first_hops: dict[object, int] = {}
+    for node, hop in arrivals:
+        first_hops.setdefault(node, hop)
+    return max(first_hops.values(), default=0)
 
 
 def hops_to_result(steps: Sequence[Step]) -> int | None:

@@ -17,7 +17,6 @@ class Link(NamedTuple):
     parent: int  # the number of an earlier hop, from 1; 0 for none
     depth: int
     is_exact: bool = True  # else the depth is a lower bound
-    is_forwarded: bool = False  # the peer of the parent has sent the request
 
 
 def forwarder(step: Step, steps: Sequence[Step]) -> int | None:
@@ -29,24 +28,13 @@ def forwarder(step: Step, steps: Sequence[Step]) -> int | None:
 
 
 def has_forwarded(earlier: Step, step: Step) -> bool:
+    """Return whether the peer of an earlier step has passed its request on."""
     return (
         earlier.asked_s == step.asked_s
         and earlier.ended_s == step.ended_s
         and earlier.hop == step.hop - 1
         and earlier.returned == (step.peer,)
     )
-
-
-def lookup_tree(steps: Sequence[Step]) -> list[Link]:
-    """Return the link of each request, which has its parent."""
-    return [
-        Link(
-            step.parent or 0,
-            step.hop,
-            is_forwarded=index > 0 and has_forwarded(steps[index - 1], step),
-        )
-        for index, step in enumerate(steps)
-    ]
 
 
 def spread_tree(

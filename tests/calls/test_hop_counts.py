@@ -7,6 +7,7 @@ import pytest
 from msgspec.structs import replace
 
 from p2pkit import Cluster, measure_cost, protocols, textbook
+from p2pkit.calls.path_summary import summary_of_path
 from p2pkit.core import (
     Address,
     Event,
@@ -16,9 +17,11 @@ from p2pkit.core import (
     MsgpackCodec,
     P2PError,
     Protocol,
+    Record,
     Reply,
     Request,
     RequestTimeout,
+    Step,
 )
 from p2pkit.faults import Uniform
 from p2pkit.observe import paths
@@ -142,9 +145,60 @@ def test_paths_and_the_table_agree_despite_loss_and_dead_peers(kind, settings, v
         rows = paths.operations(cluster.trace, verb)[-14:]
 
     pairs = zip(rows, result_hops(cost), strict=True)
-    known = [(row["hops"], hops) for row, hops in pairs if row["hops"] is not None]
+    known = [(row["hops"], hops) for row, hops in pairs if hops is not None]
     assert len(known) >= 10
     assert [traced for traced, _ in known] == [measured for _, measured in known]
+    assert None not in [row["hops"] for row in rows]
+
+
+@pytest.mark.parametrize(
+    ("kind", "settings"),
+    [
+        (protocols.Kademlia, {"k": 3}),
+        (textbook.Kademlia, {"k": 3}),
+        (textbook.Chord, {}),
+    ],
+)
+def test_a_put_and_a_miss_have_the_hops_of_their_route(kind, settings):
+    rng = random.Random(1)
+    with Cluster(kind, 24, carrier="virtual", seed=3, **settings) as cluster:
+        cluster.wait_ready().link(latency=0.02)
+        with measure_cost(cluster) as cost:
+            for number in range(8):
+                cluster[number].put(b"song %d" % number)
+                cluster[number].get(Id(rng.getrandbits(160)))
+        rows = paths.operations(cluster.trace)[-16:]
+        records = cluster.trace.of(Finished)[-16:]
+
+    measured = list(cost.calls().hops)
+    assert max(measured) > 1
+    assert [row["hops"] for row in rows] == measured
+    assert [paths.hops(record.event) for record in records] == measured
+
+
+def test_a_get_that_asks_nobody_has_no_hop_and_a_flood_has_no_number():
+    with Cluster(textbook.Kademlia, 4, carrier="virtual", seed=1) as cluster:
+        key = cluster.wait_ready()[0].put(b"song")
+        cluster[1].get(key)
+        assert paths.hops(cluster.trace.of(Finished)[-1].event) == 0
+    with Cluster(textbook.Flooding, 4, carrier="virtual", seed=1) as cluster:
+        cluster.wait_ready()[0].search("song")
+        assert paths.hops(cluster.trace.of(Finished)[-1].event) is None
+        assert paths.operations(cluster.trace, "search")[0]["hops"] is None
+
+
+def test_a_path_with_an_open_request_counts_each_peer_where_it_was_first_asked():
+    steps = (
+        Step(1, 1, 0.0, 0.1, "answered", parent=0),
+        Step(2, 1, 0.0, 0.2, "unanswered", parent=0),
+        Step(1, 2, 0.1, 0.2, "answered", parent=1),
+    )
+    put = Record(0.2, "n00", Finished(1, "put", 7, True, 0.0, steps))
+
+    hops = paths.hops_of(put, named={1: "n01", 2: "n02"})
+    summary = summary_of_path(put, hops, nodes=3)
+
+    assert "asked 2 of 2 others in 1 hop" in summary.sentence
 
 
 def test_steps_without_parents_get_their_hops_from_timestamps():

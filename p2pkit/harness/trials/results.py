@@ -396,11 +396,12 @@ class Both(NamedTuple):
 
 
 def _hops(trace: Trace, verb: str) -> list[int]:
-    """Return the hops to the result of each call for which the trace knows them."""
-    rows = paths.operations(trace, verb)
-    if not any(row["asked"] for row in rows):
+    """Return the hops that `plots.hops` draws; if no call has a result, all hops."""
+    asking = [row["hops"] for row in paths.operations(trace, verb) if row["asked"]]
+    if not asking or None in asking:
         return []
-    return [row["hops"] for row in rows if row["hops"] is not None]
+    to_results = paths.result_hops(trace, verb)
+    return [hops for hops in to_results if hops is not None] or asking
 
 
 def _latencies_ms(calls: Iterable[Call], verb: str) -> list[float]:

@@ -291,13 +291,18 @@ def test_report_has_the_overlay_at_the_time_of_the_violation():
     assert len(then.alive) == len(played.overlay.alive) - 1
 
 
-def test_comparison_of_two_runs_reports_mean_hops():
-    calls = {"lookup": lambda rng: rng.getrandbits(160)}
+@pytest.mark.parametrize("verb", ["lookup", "put"])
+def test_comparison_of_two_runs_reports_mean_hops(verb):
+    arguments = {
+        "lookup": lambda rng: rng.getrandbits(160),
+        "put": lambda rng: rng.randbytes(8),
+    }
+    calls = {verb: arguments[verb]}
     few, many = (Trial(Kademlia, calls, [], nodes=n, k=2).play(0) for n in (2, 20))
 
     rows = {name: both for name, *both in Both(few, many).rows()}
 
-    assert 1 == rows["lookup: mean hops"][0] < rows["lookup: mean hops"][1]
+    assert 1 == rows[f"{verb}: mean hops"][0] < rows[f"{verb}: mean hops"][1]
 
 
 class RandomKeyNode(Quorum):
