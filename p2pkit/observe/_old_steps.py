@@ -34,9 +34,7 @@ def _triggers(steps: Sequence[Step]) -> list[Trigger]:
     """Return for each request the reply on which it seems to have been sent."""
     triggers: list[Trigger] = []
     replaced = set[int]()  # the slow requests in whose place another was sent
-    ends_s = {step.ended_s for step in steps if step.outcome != "unanswered"}
-    is_virtual = any(step.asked_s in ends_s for step in steps)  # reacting takes no time
-    reaction_s = 0.0 if is_virtual else MAX_REACTION_S
+    reaction_s = _reaction_s(steps)
     for index, step in enumerate(steps):
         if index and has_forwarded(steps[index - 1], step):
             triggers.append(Trigger(index, step.hop - 1))
@@ -65,6 +63,13 @@ def _triggers(steps: Sequence[Step]) -> list[Trigger]:
         else:
             triggers.append(triggers[last].reply_to(last + 1))
     return triggers
+
+
+def _reaction_s(steps: Sequence[Step]) -> float:
+    """Return how long after a reply a request may have been sent on it."""
+    ends_s = {step.ended_s for step in steps if step.outcome != "unanswered"}
+    is_virtual = any(step.asked_s in ends_s for step in steps)  # reacting takes no time
+    return 0.0 if is_virtual else MAX_REACTION_S
 
 
 def _has_ended(step: Step, by_s: float) -> bool:
