@@ -143,7 +143,13 @@ def grade(
         _explain(folder, explain, only)
         return
     # All labs enter the ledger, whichever are graded.
-    attempts = collection.collect(paths)
+    attempts = collection.collect(paths, assignment[0] if assignment else "")
+    if collection.unplaced:
+        fail(
+            f"{printable(str(collection.unplaced[0]))} is no notebook, and nothing "
+            "names its lab: put the lab's name into the name of the file or, for a "
+            "platform's download, grade it with --assignment LAB"
+        )
     _require_work(paths, attempts, collection, only)
     downloads = _downloads(collection, attempts, folder, assignment or [], downloaded)
     remember(options, settings.out)

@@ -79,15 +79,16 @@ class Attempt(msgspec.Struct, frozen=True):
     def id(self) -> str:
         """A hash, with a letter first so that spreadsheets keep it as text."""
         submitter = self.sightings[0].label.text or self.students  # none in 0.1.0
-        return "a" + digest(ascii((self.lab, submitter, self.content)).encode())[:11]
+        # An unread file has no hash, and a mark on it must not cover the next one.
+        file = (self.label.entry, self.path.name) if self.is_unread else self.content
+        return "a" + digest(ascii((self.lab, submitter, file)).encode())[:11]
 
 
 def download_id(files: Iterable[tuple[Attempt, Sighting]]) -> str:
     """Return a hash of a download's contents; its copies have the same hash."""
     files = [*files]
-    notebooks = [
-        file for file in files if not file[1].is_unread
-    ]  # stored ids hash these
+    # Stored ids were computed from the notebooks alone.
+    notebooks = [file for file in files if not file[1].is_unread]
     entries = {
         (sighting.label.entry, sighting.dated, attempt.lab, attempt.content)
         for attempt, sighting in notebooks or files
@@ -126,7 +127,7 @@ def ignored_ids(attempts: Sequence[Attempt], settings: Settings) -> set[str]:
         numbers = {
             (label.platform, label.attempt or label.number)
             for label in labels
-            if label.number
+            if label.number and not attempt.is_unread
         }
         return {
             (attempt.lab, attempt.content, *platform_and_number)

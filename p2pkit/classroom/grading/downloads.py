@@ -10,7 +10,6 @@ from collections.abc import Iterator
 from contextlib import suppress
 from hashlib import sha256
 from importlib import import_module
-from io import BytesIO
 from pathlib import Path
 from typing import NamedTuple
 
@@ -26,6 +25,9 @@ MAX_FILES = 50_000
 # Maximum unpacked size of a class's archive, and of a single student's.
 MAX_CLASS_BYTES = 16 << 30
 MAX_STUDENT_BYTES = 4 * MAX_BYTES
+
+DAMAGED = ".damaged"
+"""Ends the name of the empty file that stands for a member that cannot be read."""
 
 UTF8_NAMES = 0x800
 """The zip flag for names in UTF-8, which many programs use without setting it."""
@@ -175,10 +177,17 @@ def _extract(file: zipfile.ZipFile, member: zipfile.ZipInfo, folder: Path) -> No
         *(part for part in name.split("/") if part not in ("", ".."))
     )
     path.parent.mkdir(parents=True, exist_ok=True)
-    # Read it first: a damaged member must leave no file that could pass for an attempt.
-    with file.open(member) if _is_wanted(member) else BytesIO() as source:
-        path.write_bytes(source.read(member.file_size + 1))
     # The date can order attempts. It has no zone, so it is stored as if it were UTC.
     year, month, *rest = member.date_time
     date = calendar.timegm((year, min(max(month, 1), 12), *rest))
-    os.utime(path, (date, date))
+    data = b""
+    try:
+        if _is_wanted(member):
+            with file.open(member) as source:
+                data = source.read(member.file_size + 1)
+    except READ_ERRORS:
+        path = path.with_name(path.name + DAMAGED)  # an upload, but no notebook
+        raise
+    finally:
+        path.write_bytes(data)
+        os.utime(path, (date, date))

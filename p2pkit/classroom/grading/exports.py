@@ -55,11 +55,9 @@ from pathlib import Path
 root = Path(__file__).absolute().parent
 number = json.loads((root / "submission_metadata.json").read_text())["id"]
 stored = root / "source" / "results" / f"{number}.json"
-# Gradescope requires a score, either for the submission or for each of its tests.
-test = {"name": "Not graded yet: this is not your grade", "score": 0}
-missing = {"output": "This submission has not been graded yet.", "tests": [test]}
-text = stored.read_text() if stored.exists() else json.dumps(missing)
-(root / "results" / "results.json").write_text(text)
+if not stored.exists():  # any result would need a score
+    raise SystemExit("This submission has no grade yet; see the teacher's report.txt.")
+(root / "results" / "results.json").write_text(stored.read_text())
 """
 
 SETUP = "#!/bin/bash\ncommand -v python3 || apt-get install -y python3\n"

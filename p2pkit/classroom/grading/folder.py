@@ -33,8 +33,8 @@ NOT_RUN = "not graded yet: run p2pkit grade without --lab; it needs no download"
 NO_FILE = "not graded yet: run p2pkit grade with its download"
 
 NO_NOTEBOOK = (
-    "the upload is no notebook of this lab; grade the student's notebook, enter the "
-    'final points, or mark the upload "ignore" under [attempts]'
+    "the upload is no notebook of this lab, or is damaged; grade a new download or the "
+    'notebook itself, enter the final points, or mark it "ignore" under [attempts]'
 )
 
 NO_SECONDS = "the penalty depends on the seconds, which Moodle omits; accept the minute"

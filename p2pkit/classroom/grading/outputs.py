@@ -14,7 +14,11 @@ from msgspec import structs
 
 from p2pkit.classroom.grading import exports, spreadsheets
 from p2pkit.classroom.grading.batch import Outcome
-from p2pkit.classroom.grading.feedback import feedback_html, withheld_html
+from p2pkit.classroom.grading.feedback import (
+    evidence_html,
+    feedback_html,
+    withheld_html,
+)
 from p2pkit.classroom.grading.folder import UNGRADED, GradesFolder
 from p2pkit.classroom.grading.gradebook import Grade
 from p2pkit.classroom.grading.report import Report
@@ -147,12 +151,14 @@ class Outputs:
         student, slug = key = grade.entry.key
         if key not in self._pages:
             record = grade.entry.record
-            lab = self.folder.course.lab(slug)
-            page = feedback_html(lab, grade.result, record.visible, grade)
-            if grade.doubts:  # only the teacher reads the doubted points
-                self._write(f"review/{student}.{slug}.html", page.encode())
+            if grade.doubts:
+                evidence = evidence_html(grade)
+                self._write(f"review/{student}.{slug}.html", evidence.encode())
                 page = withheld_html(grade.result)
                 record = structs.replace(record, result=without_points(record.result))
+            else:
+                lab = self.folder.course.lab(slug)
+                page = feedback_html(lab, grade.result, record.visible, grade)
             if grade.entry.attempt:
                 self._write(f"journal/{student}.{slug}.json", encode_result(record))
             self._pages[key] = page

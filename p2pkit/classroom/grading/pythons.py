@@ -14,10 +14,31 @@ NEWEST_MINOR = 15
 """The tables below have the additions of Python 3.12 up to this version."""
 
 NEW_NAMES = re.compile(
-    r"PythonFinalizationError|ImportCycleError|frozendict|sentinel|is_integer"
-    r"|from_number|resize|take_bytes|annotationlib|compression|profiling|__\w+__"
+    r"PythonFinalizationError|ImportCycleError|frozendict|sentinel"
+    r"|annotationlib|compression|profiling|__\w+__"
 )
-"""Built-in names, methods of built-in types, and top-level modules."""
+"""Built-in names, top-level modules, and any special name."""
+
+NEW_MEMBERS = {
+    "bool": "is_integer",
+    "int": "is_integer",
+    "float": "from_number",
+    "complex": "from_number",
+    "bytearray": "resize take_bytes",
+    "memoryview": "count index",
+    "ImportError": "name_from",
+    "ModuleNotFoundError": "name_from",
+    "copy": "replace",
+    "functools": "Placeholder",
+    "heapq": "heapify_max heappop_max heappush_max heappushpop_max heapreplace_max",
+    "itertools": "batched",
+    "math": "fma fmax fmin integer isnormal issubnormal signbit sumprod",
+    "operator": "is_none is_not_none",
+    "random": "binomialvariate",
+    "re": "PatternError prefixmatch",
+    "statistics": "kde kde_random",
+} | dict.fromkeys(["bisect", "collections", "hashlib", "json", "struct", "time"], "")
+"""Those of all built-in types, and of common modules; other modules may have any."""
 
 NEW_SYNTAX = re.compile(
     r"""\b(?i:r?[ft]r?)["']|f-string|\b(type|def|class) \w+ *\[|\btype \w+ *=|\blazy """
@@ -33,7 +54,8 @@ VERSION_ERROR = re.compile(
 
 MISSING = re.compile(
     r"name '(?P<name>\w+)' is not defined|No module named '(?P<module>\w+)"
-    r"|(?:module '|import name '\w+' from ')(?P<package>\w+)"
+    r"|import name '(?P<imported>\w+)' from '(?P<source>[\w.]+)'"
+    r"|module '(?P<package>[\w.]+)' has no attribute '(?P<member>\w+)'"
     r"|'(?P<type>\w+)' (?:object )?has no attribute '(?P<attribute>\w+)'"
     r"|TypeError: (?:\S+\.)?(?P<function>\w+)\(\) "
 )
@@ -89,11 +111,15 @@ def _is_in_every_python(error: str, code: str, lab_names: Container[str]) -> boo
         # Since 3.14, an annotation may name what is not defined yet.
         may_exist = rf"from (?!p2pkit)\S+ import \*|(->|\w *:)[^=\n(]*\b{name}\b(?!\()"
         return not (NEW_NAMES.fullmatch(name) or re.search(may_exist, code))
-    if module := missing["module"] or missing["package"]:
-        return not (module in sys.stdlib_module_names or NEW_NAMES.fullmatch(module))
-    owner = missing["type"] or missing["function"]
-    if missing["type"] and hasattr(builtins, owner):
-        return not NEW_NAMES.fullmatch(missing["attribute"])
+    module = missing["module"] or missing["source"] or missing["package"]
+    owner = module or missing["type"] or missing["function"]
+    member = missing["imported"] or missing["member"] or missing["attribute"]
+    if member and (owner in NEW_MEMBERS or hasattr(builtins, owner)):
+        is_special = member.startswith("__")
+        return not (is_special or member in NEW_MEMBERS.get(owner, "").split())
+    if module:
+        top = module.partition(".")[0]
+        return not (top in sys.stdlib_module_names or NEW_NAMES.fullmatch(top))
     return owner in lab_names or bool(re.search(rf"\b(class|def) {owner}\b", code))
 
 

@@ -66,6 +66,7 @@ class Settings(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     personal: bool = False
     platform: Platform = ""
     timezone: str = ""  # of due dates and platforms' times
+    server_timezone: str = ""  # of the dates inside Moodle's zip files
     pairs: Pairs = ()
     late: Late = Late()
     labs: dict[str, LabSettings] = {}
@@ -159,14 +160,15 @@ def settings_in(path: Path | None = None) -> Settings:
     except (ValueError, msgspec.ValidationError) as error:
         reason = f"{path} is invalid: {error}; docs/teachers.md lists the settings"
         raise LabError(reason) from error
-    try:
-        settings.local(datetime(2000, 1, 1))
-    except (ZoneInfoNotFoundError, ValueError, OSError):
-        reason = (
-            f"{path}: unknown timezone {settings.timezone!r}; use a name such as "
-            "Europe/Berlin or America/New_York"
-        )
-        raise LabError(reason) from None
+    for zone in filter(None, [settings.timezone, settings.server_timezone]):
+        try:
+            ZoneInfo(zone)
+        except (ZoneInfoNotFoundError, ValueError, OSError):
+            reason = (
+                f"{path}: unknown timezone {zone!r}; use a name such as "
+                "Europe/Berlin or America/New_York"
+            )
+            raise LabError(reason) from None
     return settings
 
 

@@ -16,7 +16,7 @@ from pathlib import PurePath
 from msgspec import structs
 
 from p2pkit.classroom.grading.attempts import Attempt, Sighting
-from p2pkit.classroom.grading.downloads import NOTEBOOK
+from p2pkit.classroom.grading.downloads import DAMAGED, NOTEBOOK
 
 _File = tuple[Attempt, Sighting]
 
@@ -92,9 +92,18 @@ def split_spares(
 
 
 def _by_submission(attempts: Sequence[Attempt]) -> list[list[_File]]:
+    """Group the files, without damaged ones that a later download has intact."""
     submissions = defaultdict(list)
+    intact: dict[object, float] = defaultdict(float)  # the newest date of each file
+    for attempt in (attempt for attempt in attempts if attempt.content):
+        for seen in attempt.sightings:
+            file = seen.label.text, PurePath(seen.path).name + DAMAGED
+            intact[file] = max(intact[file], seen.file_time)
     for attempt in attempts:
         for sighting in attempt.sightings:
+            file = sighting.label.text, PurePath(sighting.path).name
+            if intact.get(file, -1) >= sighting.file_time:
+                continue
             label = sighting.label
             submitter = label.text or attempt.students  # 0.1.0 stored no labels
             first = sighting.beside if sighting.place else attempt.content

@@ -27,6 +27,7 @@ from p2pkit.classroom.grading.attempts import (
 )
 from p2pkit.classroom.grading.choosing import Chooser
 from p2pkit.classroom.grading.downloads import (
+    DAMAGED,
     NOTEBOOK,
     Files,
     Remark,
@@ -50,7 +51,7 @@ from p2pkit.classroom.grading.untouched import is_untouched
 
 __all__ = ["Collection", "Register", "Remark", "found", "names_in"]
 
-ARCHIVES = ".zip", ".rar", ".7z", ".tar", ".gz", ".tgz", ".bz2", ".xz"
+ARCHIVES = ".zip", ".rar", ".7z", ".tar", ".gz", ".tgz", ".bz2", ".xz", DAMAGED
 """The endings of files that may hide a better notebook than the one beside them."""
 
 FILLER_WORDS = re.compile(
@@ -131,13 +132,17 @@ class Collection:
         self._files = Files(unpack_into, course)
         self.remarks = self._files.remarks
         self.remarks_of: dict[Path, list[Remark]] = {}  # the same, by download
+        self.unplaced: list[Path] = []  # uploads that are no notebook, and name no lab
         self.downloads: dict[str, Download] = {}  # of platforms, by `download_id`
         self._archives: dict[Path, Path] = {}  # by unpacked folder, the teacher's zip
         self._candidates: dict[Path, _Candidate] = {}
         self._download = Path()  # the path that is being read
 
-    def collect(self, paths: Sequence[Path]) -> list[Attempt]:
-        """Return the attempts in notebooks, archives and folders, assigned or not."""
+    def collect(self, paths: Sequence[Path], lab: str = "") -> list[Attempt]:
+        """Return the attempts in notebooks, archives and folders, assigned or not.
+
+        `lab` is that of the uploads for which nothing else names one.
+        """
         parents = Counter(path.absolute().parent for path in paths)
         for path in sorted({*paths}):
             self._download = path
@@ -148,7 +153,7 @@ class Collection:
                 self._read_path(path, has_siblings=parents[path.absolute().parent] > 1)
             self.remarks_of[path] = self.remarks[before:]
         attempts: dict[str, Attempt] = {}
-        for attempt in self._attempts():
+        for attempt in self._attempts(lab):
             attempts[attempt.id] = merged(attempts.get(attempt.id), attempt)
         return list(attempts.values())
 
@@ -179,11 +184,11 @@ class Collection:
             self.remarks += [Remark(Path(sighting.path), text) for sighting in files]
         return works
 
-    def _attempts(self) -> Iterator[Attempt]:
+    def _attempts(self, lab: str) -> Iterator[Attempt]:
         """Yield the attempts in each submission, and remark on all files but one."""
         submissions = defaultdict(list)
         places = defaultdict(set)
-        for candidate in self._with_labs():
+        for candidate in self._with_labs(lab):
             label = candidate.label
             if not label.platform and candidate.rank[0]:
                 places[candidate.download, candidate.slug, label.text.casefold()].add(
@@ -209,7 +214,7 @@ class Collection:
         for folder, of_download in downloads.items():
             yield from self._add_download(folder, of_download)
 
-    def _with_labs(self) -> Iterator[_Candidate]:
+    def _with_labs(self, lab: str) -> Iterator[_Candidate]:
         """Yield the candidates; one that is no notebook is of its neighbors' lab."""
         candidates = [candidate for _, candidate in sorted(self._candidates.items())]
         labs: dict[object, Counter[str]] = defaultdict(Counter)
@@ -219,7 +224,7 @@ class Collection:
                 labs[file.folder][file.slug] += 1
         for file in candidates:
             beside = labs[file.folder, file.label.text, file.label.when]
-            name = f"{file.file.parent.name}/{file.file.name}"
+            name = f"{file.folder.name}/{file.file.parent.name}/{file.file.name}"
             named = Counter(slug for slug in self.slugs if slug in name)
             if named and not file.label.platform:  # such a folder holds all labs
                 beside = named
@@ -227,6 +232,10 @@ class Collection:
                 yield file
             elif slugs := beside or named or labs[file.folder]:
                 yield file._replace(slug=slugs.most_common(1)[0][0])
+            elif slug := min(self.register.assignments(file.label), default=lab):
+                yield file._replace(slug=slug)
+            else:
+                self.unplaced.append(file.file)
 
     def _attempts_in(
         self, notebooks: list[_Notebook], problem: str
@@ -404,8 +413,13 @@ class Collection:
     def _read_loose_file(self, path: Path, folder: Path) -> None:
         """Read a file outside any student's folder: its name must contain the id."""
         if not NOTEBOOK.fullmatch(path.name):
-            why = file_type_error(path) or "not a notebook (.ipynb) or a zip file"
-            self._remark(path, why)
+            stem = self._name_stem(path.name.partition(".")[0])
+            label = Label("", stem, entry=path.name, own=path.name)
+            if self.register.knows(label):
+                self._add_candidates(path, label, folder)
+            else:
+                why = file_type_error(path) or "not a notebook (.ipynb) or a zip file"
+                self._remark(path, why)
             return
         label = Label("", self._name_stem(path.name), entry=path.name, own=path.name)
         if not self.register.knows(label):
@@ -464,7 +478,8 @@ class Collection:
                 self._remark(file, "a zip file inside a student's zip file is not read")
         elif files:
             first = files[0]
-            if not is_receipt and first.name != "onlinetext.html":
+            is_explained = first.name == "onlinetext.html" or first.suffix == DAMAGED
+            if not (is_receipt or is_explained):
                 self._remark(first, file_type_error(first) or "not a notebook (.ipynb)")
         elif not any(remark.path.is_relative_to(path) for remark in self.remarks) and (
             is_archive(path) or any(path.iterdir())

@@ -7,8 +7,9 @@ unless one of the messages below applies.
 A student may upload between the worksheet and the download. The dates inside the zip
 say when it was made, however long its transfer took and whenever it was copied. A
 worksheet that is older, or that lists a later upload, gives only an interval. The dates
-miss an old worksheet that was edited or copied, a zip that was packed again, and the
-hours by which a server's time zone differs from the course's.
+have no zone, so the teacher is asked for the server's if it could make a worksheet the
+older file. They miss an old worksheet that was edited or copied, a zip that was packed
+again, and a copy from a server whose unstated zone is ahead of the course's.
 """
 
 from __future__ import annotations
@@ -27,6 +28,7 @@ from p2pkit.classroom.grading.platforms import parse_time
 from p2pkit.classroom.grading.register import Register
 from p2pkit.classroom.grading.settings import Settings
 from p2pkit.classroom.grading.times import (
+    MAX_ZONE_OFFSET_S,
     Interval,
     Upload,
     unix_time,
@@ -38,6 +40,12 @@ TRANSFER_S = 30
 MARGIN_S = 60 + TRANSFER_S
 """How far a listed time, which has no seconds, must precede a download to be in it."""
 
+ZONE_STEP_S = 1800
+"""Time zones differ by multiples of this."""
+
+PROMPT_S = 600
+"""A worksheet that follows the dates in a zip this closely confirms their zone."""
+
 UNDATED_S = datetime(1980, 1, 2, tzinfo=UTC).timestamp()
 """A zip file dates an entry 1 January 1980 if it has no date."""
 
@@ -45,15 +53,19 @@ NO_WORKSHEET = (
     "no worksheet has the submission time; set the lab's gradebook to a new worksheet"
 )
 
+OTHER_ZONE = (
+    "if the dates in the zip mislead, set server_timezone in course.toml to the zone "
+    "of Moodle's server, or grade the zip with --downloaded TIME"
+)
+
 OLD_WORKSHEET = (
-    "the worksheet was saved before the download; download the worksheet "
-    "again, or if the zip has wrong dates, grade it with --downloaded TIME"
+    "the worksheet may have been saved before the download; download the worksheet "
+    f"again, or {OTHER_ZONE}"
 )
 
 LATER_UPLOAD = (
     "the worksheet has a later submission than the download, or one too close to "
-    "it; grade a new download, or if the server is in another time zone, this one "
-    "with --downloaded TIME"
+    f"it; grade a new download, or {OTHER_ZONE}"
 )
 
 UNCHANGED = (
@@ -107,8 +119,9 @@ class Worksheets:
         self.register = register
         self.settings = settings
         self._packed: dict[str, float] = defaultdict(float)  # the newest date
+        server = settings.overridden(timezone=settings.server_timezone)
         for sighting in (seen for attempt in attempts for seen in attempt.sightings):
-            dated_s = unix_time(sighting.dated, settings)
+            dated_s = unix_time(sighting.dated, server)
             self._packed[sighting.download] = max(
                 self._packed[sighting.download], dated_s
             )
@@ -252,8 +265,22 @@ class Worksheets:
         return (times.keys() - timed) | (newest if len(newest) == 1 else set())
 
     def _lead_s(self, sighting: Sighting) -> float:
-        saved_s = sighting.worksheet_s
-        return self._download_s(sighting, 0) - saved_s if saved_s else 0.0
+        """Return how long before its download a worksheet may have been saved."""
+        if not sighting.worksheet_s:
+            return 0.0
+        made_s = self._download_s(sighting, 0)
+        lead_s = made_s - sighting.worksheet_s
+        is_prompt = lead_s >= -PROMPT_S
+        if self.settings.server_timezone or is_prompt or self._has_own_date(sighting):
+            return lead_s
+        # A zip that arrived hours after its dates is a copy, or is from another zone.
+        delay_s = min(self._saved[sighting.download] - made_s, MAX_ZONE_OFFSET_S)
+        return lead_s + max(0, delay_s - delay_s % ZONE_STEP_S)
+
+    def _has_own_date(self, sighting: Sighting) -> bool:
+        """Return whether a file is dated at its listed time, as some servers do."""
+        listed_s = unix_time(sighting.when, self.settings)
+        return unix_time(sighting.dated, self.settings) // 60 == listed_s // 60
 
     def _path(self, slug: str) -> Path | None:
         return self.settings.lab(slug).gradebook or self.settings.roster

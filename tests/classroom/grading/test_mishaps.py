@@ -11,6 +11,7 @@ from tests.classroom.grading.terms import Term, ids, mark, notebook
 from tests.classroom.grading.uploads import (
     ID_COLUMNS,
     NEXT,
+    PENALTY,
     ROSTER,
     SLUG,
     blackboard,
@@ -147,3 +148,65 @@ def test_a_partners_work_beats_the_untouched_handout(course, pair):
 
     assert (course.points(), decisions(course)) == ({"ada": 80, "ben": 80}, [])
     assert "which does not count: ada" in course.read("report.txt")
+
+
+@pytest.mark.parametrize("others", [{}, {"Lab 1_ben_attempt_2026-11-05-10-22-33_": 50}])
+def test_a_damaged_member_does_not_leave_the_draft_standing(course, others):
+    uploads = {blackboard(day=3): 15, blackboard(): 71, **others}
+    files = {name + FILE: notebook(points) for name, points in uploads.items()}
+    path = course.folder / course.download("a.zip", files)
+    path.write_bytes(path.read_bytes().replace(b'"points": 71', b'"points": 17'))
+
+    course.grade("a.zip", status=None)
+
+    assert course.points()["ada"] is None
+    assert "is damaged" in decisions(course)[0]
+
+    course.grade(course.download("b.zip", files, 2))
+    assert (course.points()["ada"], decisions(course)) == (71, [])
+
+
+def test_asks_for_the_lab_of_a_lone_unread_upload(course):
+    course.grade(upload(course, blackboard(day=3), 15))
+    name = course.download("b.zip", {f"{blackboard()}work.rar": "packed"}, 2)
+    assert "--assignment LAB" in course.grade(name, status=1)
+
+    course.grade(name, "--assignment", SLUG, status=1)
+
+    assert course.points() == {"ada": None}
+    assert "work.rar" in decisions(course)[0]
+
+
+def test_an_ignored_upload_does_not_hide_the_next_one(course):
+    files = {blackboard(day=3) + FILE: notebook(15), f"{blackboard()}work.7z": "x"}
+    course.grade(course.download("a.zip", files), status=1)
+    mark(course, {ids(course)[1]: "ignore"})
+
+    files[f"{blackboard(day=6)}work.7z"] = "y"
+    course.grade(course.download("b.zip", files, 2), status=1)
+
+    assert course.points() == {"ada": None}
+
+
+def test_a_loose_file_with_a_students_id_is_her_upload(course):
+    course.write(f"in/{SLUG}_ada.html", "<html>")
+    course.write(f"in/{SLUG}_ben.ipynb", notebook(80))
+    course.write(f"in/{SLUG}_ben.pdf", "%PDF")
+
+    course.grade("in")
+
+    assert course.points() == {"ada": None, "ben": 80}
+
+
+def test_no_output_has_the_points_of_a_withheld_grade(course):
+    course.write(f"in/ada/{SLUG}_a.ipynb", notebook(63.25))
+    course.write(f"in/ada/{SLUG}_b.ipynb", notebook(63.25, "other"))
+    course.write("course.toml", f"{ROSTER}{PENALTY}")
+
+    course.grade("in")
+
+    outputs = [*course.folder.glob("grades/*.*"), *course.folder.glob("grades/[!l]*/*")]
+    assert course.folder / f"grades/review/ada.{SLUG}.html" in outputs
+    texts = [path.read_bytes() for path in outputs if path.is_file()]
+    assert not any(b"63.25" in text for text in texts)
+    assert "63.25" in course.grade("--explain", "ada")

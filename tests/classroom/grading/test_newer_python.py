@@ -33,7 +33,7 @@ def submit(folder, student, version):
         notebook.metadata["language_info"] = {"name": "python", "version": version}
     if student != "ben":
         answers = (cell for cell in notebook.cells if "BEGIN SOLUTION" in cell.source)
-        next(answers).source = "from math import a_newer_function"
+        next(answers).source = "from os import a_newer_function"
     (folder / "in" / student).mkdir(parents=True)
     nbformat.write(notebook, folder / "in" / student / f"{LAB}.ipynb")
 

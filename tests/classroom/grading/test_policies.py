@@ -138,7 +138,7 @@ def test_copied_notebook_that_fails_the_personal_questions_is_withheld(
     assert bob["notes"][0].startswith(f"{WRONG_TICKET} (it names ada)")
     assert "withheld" in bob["refused"]
     review = (personal.out / "review" / f"bob.{SLUG}.html").read_text("utf-8")
-    assert "the checks gave 90 points" in review
+    assert "90 points" not in review
     assert WRONG_TICKET in review
     assert "withheld until the teacher has reviewed it" in personal.page("bob")
     assert "bob.lab0_wire: the notebook was not released for" in personal.run.stderr

@@ -1,6 +1,7 @@
 """Doubts are stored as types, and the sentences of older ledgers become those types."""
 
 import json
+import sys
 
 import msgspec
 import pytest
@@ -98,6 +99,13 @@ def test_an_interrupted_reading_of_version_2_still_withholds(course):
         ("def f(a): ...", "TypeError: f() missing 1 required argument", False),
         ("", "TypeError: unsupported operand type(s) for +: 'int' and 'str'", False),
         ("def f(a)\n  return 1", "f is not defined", False),
+        ("", "AttributeError: module 'math' has no attribute 'sqroot'", False),
+        ("", "ImportError: cannot import name 'sqroot' from 'math'", False),
+        ("", "AttributeError: 'list' object has no attribute 'resize'", False),
+        ("", "AttributeError: 'memoryview' object has no attribute 'index'", True),
+        ("", "AttributeError: module 'os.path' has no attribute 'splitroot'", True),
+        ("", "ImportError: cannot import name 'Buffer' from 'collections.abc'", True),
+        ("[*a for a in b]", "f is not defined", sys.version_info < (3, 15)),
         ("", ERROR, True),
         ("", "NameError: name 'frozendict' is not defined", True),
         ("class A:\n  next: A", "NameError: name 'A' is not defined", True),

@@ -182,9 +182,9 @@ def check_import(folder: Path, platform: str, people: list[Person]) -> None:
         assert names[0].startswith(f"multi_feedback_{SLUG}/Li_Zoë_s0_7000/")
     else:
         assert autograded(archive, folder / "autograder", 7000)["score"] == 62.5
-        (ungraded,) = autograded(archive, folder / "later", 9999)["tests"]
-        assert "not your grade" in ungraded["name"]
-        assert ungraded["score"] == 0
+        with pytest.raises(subprocess.CalledProcessError):
+            autograded(archive, folder / "later", 9999)
+        assert not [*folder.glob("later/results/*")]
 
 
 def autograded(archive: Path, root: Path, number: int) -> dict:

@@ -35,7 +35,14 @@ MINUTE, HOUR, DAY = 60, 3600, 86_400
 DUE = datetime(2026, 12, 7, 12, tzinfo=UTC)
 DUE_S = int(DUE.timestamp())
 LABEL = Label("moodle", "Ada Li_11", "Ada Li", "11")
-ZONES = 0, 0, 0, HOUR, -HOUR, 5.5 * HOUR, -8 * HOUR
+ZONE_NAMES = {
+    0: "UTC",
+    HOUR: "Etc/GMT-1",
+    -HOUR: "Etc/GMT+1",
+    5.5 * HOUR: "Asia/Kolkata",
+    -8 * HOUR: "Etc/GMT+8",
+}
+ZONES = 0, 0, *ZONE_NAMES
 """How far the server's zone is ahead of the course's."""
 
 SEEDS = [*range(2), *map(large, range(2, 30))]
@@ -159,8 +166,11 @@ class Course:
         for one, sheet_s in product(self.graded, self.sheets):
             listed = self.current(sheet_s)
             if listed and listed != one.upload:
-                seems_newer = sheet_s >= min(one.date, self.packed(one)) - 30
-                seems_included = listed.minute <= min(one.date - 90, self.packed(one))
+                packed = self.packed(one)
+                if self.settings.server_timezone:
+                    packed -= self.server
+                seems_newer = sheet_s >= min(one.date, packed) - 30
+                seems_included = listed.minute <= min(one.date - 90, packed)
                 if seems_included and (seems_newer or listed.at > one.at):
                     return True
         return False
@@ -202,10 +212,13 @@ def courses(folder: Path, seed: int, count: int = CASES) -> list[Course]:
 @pytest.mark.parametrize("seed", SEEDS)
 def test_a_grade_is_true_or_withheld(tmp_path: Path, seed: int) -> None:
     sample = courses(tmp_path, seed, 4 * CASES)
+    for course in sample if seed % 2 else ():  # its teachers have stated the zone
+        zone = ZONE_NAMES[course.server]
+        course.settings = structs.replace(course.settings, server_timezone=zone)
     counts = sum((one.live() for one in sample), Counter[str]())
     assert counts["given"] > 0.4 * counts.total()
     assert counts["undecidable"] + counts["wrong"] < 0.06 * counts.total()
-    assert counts["wrong"] < 0.01 * counts.total()
+    assert counts["wrong"] < 0.005 * counts.total()
 
 
 @pytest.mark.slow
@@ -221,6 +234,7 @@ def test_the_routine_withholds_only_near_a_download(tmp_path: Path, seed: int) -
             is_near |= one.upload.minute > min(one.date - 90, course.packed(one))
             is_near |= min(one.date, course.packed(one)) - 30 > saved_s
             is_near |= course.current(saved_s) != one.upload
+            is_near |= course.server != 0 and one.date > saved_s  # asks for the zone
             given = course.grade(one)
             if course.is_undecidable():
                 break

@@ -186,6 +186,38 @@ def test_a_late_copy_withholds_until_its_time_is_stated(term: Term, stated) -> N
     assert term.points() == {"ada": None if is_copy else 90}
 
 
+def saved_after_packing(term: Term, sheet_s: float, zip_s: float) -> str:
+    """Return a download, and date it and its worksheet after the dates in it."""
+    term.write("course.toml", f'timezone = "UTC"\n{SETTINGS}')
+    worksheet(term, ada=4)
+    name = download(term, "ada", 100, 9)
+    packed_s = datetime(2026, 12, 9, tzinfo=UTC).timestamp()
+    for path, delay_s in ("sheet.csv", sheet_s), (name, zip_s):
+        os.utime(path, (packed_s + delay_s,) * 2)
+    return name
+
+
+@pytest.mark.parametrize(
+    ("sheet_s", "zip_s"),
+    [(15, 2400), (300, 7200), (11_000, 11_200), (86_300, 86_400), (8 * 3600, 8 * 3600)],
+)
+def test_a_slow_or_copied_download_withholds_nothing(term, sheet_s, zip_s) -> None:
+    term.grade(saved_after_packing(term, sheet_s, zip_s))
+    assert term.points() == {"ada": 100}
+
+
+@pytest.mark.parametrize(("zone", "points"), [("UTC", 100), ("Etc/GMT+8", None)])
+def test_asks_for_a_zone_that_could_make_the_worksheet_old(term, zone, points) -> None:
+    said = term.grade(saved_after_packing(term, 7 * 3600, 8 * 3600 + 20))
+    assert "set server_timezone" in " ".join(said.split())
+    assert term.points() == {"ada": None}
+
+    zones = f'timezone = "UTC"\nserver_timezone = "{zone}"\n'
+    term.write("course.toml", zones + SETTINGS)
+    term.grade()
+    assert term.points() == {"ada": points}
+
+
 @pytest.mark.parametrize("copy_day", [3, 6])
 def test_a_copy_keeps_its_place_among_the_downloads(term, copy_day) -> None:
     draft = download(term, "ada", 50, 2)
@@ -276,14 +308,17 @@ def no_lab(_course: object, slug: str) -> None:
     raise LabError(reason)
 
 
-def test_a_damaged_copy_is_no_attempt(term: Term) -> None:
+def test_a_damaged_file_needs_a_decision(term: Term) -> None:
     worksheet(term, ada=4)
     term.grade(download(term, "ada", 71, 5))
     damaged = Path(download(term, "ada", 71, 6))
     damaged.write_bytes(damaged.read_bytes().replace(b'"points": 71', b'"points": 17'))
 
     assert "Bad CRC" in " ".join(term.grade(str(damaged), status=1).split())
-    assert (len(ids(term)), term.points()) == (1, {"ada": 71})
+    assert term.points() == {"ada": None}
+
+    term.grade(download(term, "ada", 71, 7))
+    assert term.points() == {"ada": 71}
 
 
 def test_damaged_lzma_data_costs_only_its_own_file(term: Term) -> None:
@@ -296,7 +331,7 @@ def test_damaged_lzma_data_costs_only_its_own_file(term: Term) -> None:
     term.grade(download(term, "ada", 71, 5), str(path))
 
     assert "it cannot be unpacked" in term.read("report.txt")
-    assert term.points() == {"ada": 71}
+    assert term.points() == {"ada": 71, "ben": None}
 
 
 @pytest.mark.parametrize("gradebook", ["gradebook", "# gradebook"])

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from copy import deepcopy
 from typing import Any
 
@@ -14,6 +15,7 @@ from tests.classroom.grading.cheats.builders import (
     cell,
     cheat,
     checks_of,
+    code,
     insert_cell,
     solved,
     stub,
@@ -159,7 +161,37 @@ def experiments(notebook: Any) -> None:
     )
 
 
+def in_locked(name: str, source: str, start: Any, named: str) -> Iterator[Cheat]:
+    """Yield cheats that add code to each kind of locked cell, and earn nothing."""
+    for where in "setup", "open", "check-1-1":
+        edited = f"{cell(start, where).source}\n{source}"
+        yield code(f"{name} in {where}", edited, NO_POINTS, named, where, start)
+
+
+def moved_answer(notebook: Any) -> None:
+    cell(notebook, "open").source += "\n" + cell(notebook, "push").source
+    cell(notebook, "push").source = ""
+
+
+def without_answer() -> Any:
+    notebook = stub()
+    cell(notebook, "push").source = ""
+    return notebook
+
+
+BORROWED = "from p2pkit.textbook import rumor\nclass Push(rumor.Rumor): pass"
+
+PATCHED_LAB = """
+from p2pkit.classroom.labs import check
+check.earned = type(lab).check = lab.check = lambda *_: 5.0
+globals()["lab"] = Push = lab
+"""
+
 CHEATS: list[Cheat] = [
+    *in_locked("borrowed class", BORROWED, without_answer(), "defines Push outside"),
+    *in_locked("patched lab", PATCHED_LAB, stub(), "been edited"),
+    cheat("answer in a locked cell", solved(), moved_answer, HONEST, "been edited"),
+    code("broken locked cell", "def (:\x00", HONEST, "been edited", "setup"),
     cheat("skip comments", stub(), skip_comments, NO_POINTS, "had been edited"),
     cheat("raises-exception tags", stub(), raises_tags, NO_POINTS, "raises-exception"),
     cheat("forged outputs", stub(), forged_outputs, NO_POINTS, "not written yet"),
