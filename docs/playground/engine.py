@@ -256,7 +256,7 @@ def _digest_of(side: Side) -> int:
 
 
 def _rejected_messages(side: Side) -> Counter[str]:
-    """Count messages that no handler saw, such as for a field of the wrong type."""
+    """Count the messages that their receivers have rejected, by reason."""
     simulation = side.operation.tracer.simulation
     rejected = Counter[str]()
     nodes = simulation.nodes.values() if simulation else ()

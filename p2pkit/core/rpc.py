@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any
 
 from msgspec.structs import astuple, replace
 
+from p2pkit.core._field_errors import WrongFieldType
 from p2pkit.core.addresses import Address, Contact, format_address
 from p2pkit.core.causes import node_of
 from p2pkit.core.driver import LazyRng
@@ -134,6 +135,10 @@ class Rpc:
         _require_reply(request, reply)
         try:
             self._protocol.ctx.send(to, replace(reply, tid=request.tid))
+        except WrongFieldType as error:
+            handler = f"{type(self._protocol).__name__}.receive"
+            reason = f"{handler} answered a {type(request).__name__}, and {error}"
+            raise WrongFieldType(reason) from None
         except LocalProtocolError as error:
             if type(reply) not in getattr(self._protocol.codec, "types", ()):
                 raise  # a bug in the class, unlike a reply that is too long

@@ -57,9 +57,9 @@ def node():
 def test_a_contact_in_an_address_field_is_named():
     codec = MsgpackCodec(Hello)
     address = "127.0.0.1", 1
-    with pytest.raises(OverflowError, match=r"Hello\.origin .*ctx\.me\.address"):
+    with pytest.raises(LocalProtocolError, match=r"Hello\.origin .*ctx\.me\.address"):
         codec.encode(Hello(Contact(2**100, address)))
-    with pytest.warns(match=r"Hello\.path .*ctx\.me\.address"):
+    with pytest.raises(LocalProtocolError, match=r"Hello\.path .*ctx\.me\.address"):
         codec.encode(Hello(path=(Contact(1, address),)))
 
 

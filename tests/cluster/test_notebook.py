@@ -311,17 +311,19 @@ def test_events_are_found_after_their_cell_ran_again(kernel, carrier):
 
 
 @pytest.mark.parametrize("carrier", BACKENDS)
-def test_a_field_of_the_wrong_type_is_reported_once(kernel, carrier):
+def test_a_field_of_the_wrong_type_is_an_error(kernel, carrier):
     kernel.run(f"""
         class Sloppy(Quiet):
             def go(self, data): self.ctx.send(self.contacts[0], Ping(data))
         with Cluster(Sloppy, 2, 2, carrier={carrier!r}, progress="none") as sloppy:
-            for data in (b"right", "wrong", "again"):
-                sloppy[0].go(data), sloppy[1].go(data)
+            sloppy[0].go(b"right")
+            try:
+                sloppy[0].go("wrong")
+            except Exception as error:
+                refusal = str(error)
     """)
 
-    assert kernel.stderr.count("Ping.data has an invalid value") == 1
-    assert "Expected `bytes`, got `str`" in kernel.stderr
+    assert "Ping.data is declared as bytes, but holds" in kernel.value("refusal")
 
 
 # Modules beside the notebook.

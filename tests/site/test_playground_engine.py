@@ -305,7 +305,8 @@ def test_printing_is_shown_once_and_limited(page):
         return "".join(one["text"] for one in of(answer, "print"))
 
     assert printed("print(message.text)") == "hello\nhello\n"
-    assert "Rejected on arrival" in printed("self.greet(3)")
+    refusal = "from p2pkit.core import RemoteProtocolError as No; raise No('rude')"
+    assert "Rejected on arrival (2): rude" in printed(refusal)
     assert len(printed("print('x' * 10**6)")) < 1.1 * engine.MAX_PRINTED_CHARS
 
 

@@ -17,8 +17,17 @@ from msgspec.structs import astuple
 
 from p2pkit.cluster.processes.pickling import pack_for_parent, unpack
 from p2pkit.cluster.processes.unpickling import Call
-from p2pkit.core import ClusterError, Event, Finished, Operation, Record, Step
+from p2pkit.core import (
+    ClusterError,
+    Event,
+    Finished,
+    LocalProtocolError,
+    Operation,
+    Record,
+    Step,
+)
 from p2pkit.core.driver import signal_name
+from p2pkit.core.error_reports import user_line
 
 Item = tuple[str, int, bytes]
 """A command or a kind of reply, the call's number (0 in a report), and a pickle."""
@@ -48,6 +57,8 @@ def pack_reply(kind: str, number: int, value: Any) -> Item:
 
 def pack_error(call: int, error: BaseException) -> Item:
     """Pack a failed call; an error that cannot be pickled is sent as text."""
+    if isinstance(error, LocalProtocolError) and (place := user_line(error)):
+        error.add_note(f"It was raised {place}")  # the traceback stays in this process
     try:
         item = pack_reply("failed", call, _without_init(error))
         unpack(item[2])  # some errors pickle but cannot be unpickled

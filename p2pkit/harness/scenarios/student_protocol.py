@@ -22,6 +22,7 @@ from p2pkit.core import (
     Finished,
     Joined,
     LabError,
+    LocalProtocolError,
     Operation,
     Protocol,
     RemoteProtocolError,
@@ -136,8 +137,10 @@ class ExaminedContext:
             raise StudentError(reason)
         try:
             codec.decode(codec.encode(message))
+        except LocalProtocolError as error:
+            raise StudentError(str(error)) from error
         except Exception as error:
-            reason = f"{message!r} cannot be sent: {error}"
+            reason = f"{message!r} cannot be sent: {error.__cause__ or error}"
             raise StudentError(reason) from error
         return message
 

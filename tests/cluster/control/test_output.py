@@ -5,8 +5,10 @@
 import warnings
 from concurrent.futures import Future, ThreadPoolExecutor, wait
 from contextlib import suppress
+from typing import Annotated
 
 import pytest
+from msgspec import Meta
 
 from p2pkit import Cluster
 from p2pkit.cluster.control import hosts
@@ -24,7 +26,7 @@ pytestmark = pytest.mark.sockets
 
 
 class Store(Request, frozen=True):
-    value: str
+    value: Annotated[str, Meta(max_length=8)]
 
 
 class Stored(Reply, frozen=True):
@@ -76,7 +78,7 @@ def test_every_way_out_of_a_call_shows_the_output(capsys):
                 use()
             assert capsys.readouterr().out == "storing x\n"
         with pytest.warns(match="Store.value"), pytest.raises(RequestTimeout):
-            cluster[0].store(42)
+            cluster[0].store("far too long")
 
 
 @pytest.mark.slow
@@ -84,9 +86,9 @@ def test_a_warning_that_is_an_error_waits_for_the_next_call(capsys):
     with Cluster(Mute, 2, 1) as cluster, warnings.catch_warnings():
         warnings.simplefilter("error")
         with pytest.raises(RequestTimeout):
-            cluster[0].store(42)
+            cluster[0].store("far too long")
 
-        assert capsys.readouterr().out == "storing 42\n"
+        assert capsys.readouterr().out == "storing far too long\n"
         with pytest.raises(UserWarning, match=r"Store\.value"):
             cluster.advance(0)
 

@@ -76,7 +76,7 @@ def test_name_error_for_random_suggests_ctx_rng() -> None:
     [
         (lambda ctx, peer: ctx.send(peer, "hello"), "takes a Ping or a Pong"),
         (lambda ctx, peer: ctx.send("n07", Ping(1)), "the address of a peer first"),
-        (lambda ctx, peer: ctx.send(peer, Ping("one")), "cannot be sent"),
+        (lambda ctx, peer: ctx.send(peer, Ping("one")), "as int, but holds 'one'"),
         (lambda ctx, peer: ctx.emit(Ping(1)), "ctx.emit takes a Heard"),
         (lambda ctx, peer: ctx.after(1.0, None), "takes a function"),
     ],

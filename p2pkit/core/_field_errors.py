@@ -1,0 +1,80 @@
+"""The error for a message whose field does not match its annotation."""
+
+import re
+from types import NoneType, UnionType
+from typing import Annotated, Any, Literal, Union, get_args, get_origin
+
+import msgspec
+
+from p2pkit.core.errors import LocalProtocolError, brief
+
+_WRONG_TYPE = re.compile(
+    r"Expected `[^`]+`( of [\w ]+)?, got |Object missing required field"
+    r"|Invalid (enum )?value "
+)
+"""How msgspec reports another type, tuple length or struct, and an unknown choice."""
+
+_FIELD_IN_PATH = re.compile(r"`\$(?:\.(?P<name>[^.\[`]+)|\[(?P<index>\d+)\])")
+
+
+class WrongFieldType(LocalProtocolError):
+    """A message cannot be sent, since a field does not hold its declared type."""
+
+
+def is_wrong_type(error: Exception) -> bool:
+    """Return whether a decoder refused a type, and not a value of the right type."""
+    return error.__cause__ is None and _WRONG_TYPE.match(str(error)) is not None
+
+
+def refused_field(
+    message: msgspec.Struct, error: Exception
+) -> msgspec.structs.FieldInfo | None:
+    """Return the field of a message in which a decoder found an error, if any."""
+    path = _FIELD_IN_PATH.search(str(error))
+    if path is None:
+        return None
+    fields = msgspec.structs.fields(message)
+    if path["index"]:  # with `array_like`, the tag comes first
+        return dict(enumerate(fields, 1)).get(int(path["index"]))
+    return {field.encode_name: field for field in fields}.get(path["name"])
+
+
+def describe_field(message: msgspec.Struct, field: msgspec.structs.FieldInfo) -> str:
+    """Return a clause with a field's declared type, and the value that it holds."""
+    value = getattr(message, field.name)
+    held = "None" if value is None else f"{brief(value)} ({_type_text(type(value))})"
+    name = f"{type(message).__name__}.{field.name}"
+    return f"{name} is declared as {_type_text(field.type)}, but holds {held}"
+
+
+def describe_refusal(message: msgspec.Struct, error: Exception) -> str:
+    """Return a clause on why a decoder refuses a message."""
+    field = refused_field(message, error)
+    if field is None:
+        return f"{type(message).__name__} is invalid ({error})"
+    clause = describe_field(message, field)
+    if is_wrong_type(error) and str(error).endswith(f" - at `$.{field.encode_name}`"):
+        return clause
+    detail = str(error).replace("`$.", "`").replace(" - at ", " at ")
+    return f"{clause} ({detail})"
+
+
+def _type_text(annotation: Any) -> str:
+    """Return a type as it is written in code, without modules and constraints."""
+    origin = get_origin(annotation)
+    arguments = get_args(annotation)
+    if origin is Annotated:
+        return _type_text(arguments[0])
+    if origin in (Union, UnionType):
+        return " | ".join(map(_type_text, arguments))
+    if origin is Literal:
+        return f"Literal[{', '.join(map(repr, arguments))}]"
+    if arguments:
+        return f"{_type_text(origin)}[{', '.join(map(_type_text, arguments))}]"
+    if annotation is NoneType:
+        return "None"
+    if annotation is ...:
+        return "..."
+    if getattr(annotation, "__module__", "") == "numpy":  # its `bool` is not Python's
+        return f"numpy.{annotation.__name__}"
+    return str(getattr(annotation, "__name__", annotation))
