@@ -1,19 +1,35 @@
-"""Storage: erasure coding speed, availability against theory, and repair cost."""
+"""Storage: coding speed, availability against theory, and costs of repairs and puts."""
 
 from __future__ import annotations
 
 import argparse
+import asyncio
 import random
+import socket
+import subprocess
+import sys
+import tempfile
 import time
 import timeit
 from functools import partial
+from statistics import median
+from typing import Any
 
-from benchmarks.report import figure, line, run_benchmark, timing
+from benchmarks.report import at_most, figure, line, run_benchmark, timing
 from p2pkit import Cluster
 from p2pkit.classroom.experiments import settled_cluster
-from p2pkit.protocols import Storage
+from p2pkit.net import Network
+from p2pkit.protocols import Dynamo, Storage
 from p2pkit.systems.storage import experiments
 from p2pkit.systems.storage.protocol import isal, reed_solomon
+
+HOST = "127.0.0.1"
+
+STORES: dict[str, tuple[Any, dict[str, Any], int]] = {
+    "dynamo": (Dynamo, {"n": 1, "r": 1, "w": 1}, 8_000),
+    "storage": (Storage, {"k": 1, "n": 1, "w": 1}, 250_000),
+}
+"""By protocol name: the class, the settings of a lone node, and a value's bytes."""
 
 
 def coding() -> None:
@@ -75,9 +91,63 @@ def repair() -> None:
         figure(f"{k} of {n}: repair over its bound", "<= 1.3", reached, ok=ratio <= 1.3)
 
 
+def _put_arguments(name: str, size_bytes: int, rng: random.Random) -> tuple[bytes, ...]:
+    value = rng.randbytes(size_bytes)
+    return (rng.randbytes(8), value) if name == "dynamo" else (value,)
+
+
+async def _time_puts(name: str, port: int, rng: random.Random) -> float:
+    """Return the median seconds that a guest waits for a put of 100 bytes."""
+    kind, settings, _ = STORES[name]
+    config = kind.Config(**settings, read_only=True, answer_s=60.0)
+    times_s = []
+    async with Network(seed=7) as network:
+        guest = network.add("guest", kind, (HOST, 0), config=config).protocol
+        await network.run(guest.bootstrap([(HOST, port)]), 60)
+        for _ in range(200):
+            began_s = time.perf_counter()
+            await network.run(guest.put(*_put_arguments(name, 100, rng)), 60)
+            times_s.append(time.perf_counter() - began_s)
+    return median(times_s)
+
+
+def _put_s(name: str, stored_bytes: int, folder: str) -> float:
+    """Time a put on a node process whose state folder holds this much."""
+    kind, settings, value_bytes = STORES[name]
+    rng = random.Random(7)
+    with socket.socket(type=socket.SOCK_DGRAM) as probe:
+        probe.bind((HOST, 0))
+        port = probe.getsockname()[1]
+    place: dict[str, Any] = {"addresses": "shared", "port": port}
+    with Cluster(kind, 1, carrier="virtual", seed=7, **place, **settings) as cluster:
+        for _ in range(stored_bytes // value_bytes):
+            cluster[0].put(*_put_arguments(name, value_bytes, rng))
+        cluster.backup(folder)
+    command = [sys.executable, "-m", "p2pkit", "node", name, "--state", folder]
+    command += ["--listen", f"{HOST}:{port}"]
+    command += [f"--set={key}={value}" for key, value in settings.items()]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
+        try:
+            assert any('"restored": true' in text for text in process.stdout or ())
+            return asyncio.run(_time_puts(name, port, rng))
+        finally:
+            process.kill()
+
+
+def puts() -> None:
+    """Time a put on a node with ``--state`` that stores 1 MB, and 100 MB."""
+    for name in STORES:
+        times_s = []
+        for size_mb in (1, 100):
+            with tempfile.TemporaryDirectory() as folder:
+                times_s.append(_put_s(name, size_mb * 1_000_000, folder))
+            timing(f"{name}: put with {size_mb} MB", f"{1000 * times_s[-1]:.1f} ms")
+        at_most(f"{name}: put with 100 MB over 1 MB", 2, times_s[1] / times_s[0])
+
+
 def main() -> None:
     """Run all parts, or the named one."""
-    parts = {one.__name__: one for one in (coding, availability, repair)}
+    parts = {one.__name__: one for one in (coding, availability, repair, puts)}
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("part", nargs="?", choices=parts)
     chosen = parser.parse_args().part

@@ -3,12 +3,16 @@
 ``backup.json`` names the format's version, the protocol and each node. A node's disk is
 the file ``SHA256.disk``. The manifest is replaced last and in one step, so a backup
 that is interrupted leaves the one before it whole.
+
+A folder in which a node runs with ``--state`` has version 2: the manifest names one
+node, whose disk is the database ``state.sqlite``.
 """
 
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from hashlib import sha256
 from itertools import cycle, islice
 from pathlib import Path
@@ -22,10 +26,14 @@ from p2pkit.core._files import decode_text, replace_file
 from p2pkit.protocols.wording import counted
 
 if TYPE_CHECKING:
+    from p2pkit.cluster.node_database import RowName
     from p2pkit.protocols.recovery import Recovery, RestoreCall
 
 MANIFEST = "backup.json"
 VERSION = 1
+
+DATABASE = "state.sqlite"
+NODE_VERSION = 2
 
 BATCH_SIZE = 16
 """Number of values restored concurrently."""
@@ -68,6 +76,12 @@ class _Manifest(_VersionHeader):
     date_s: float = 0.0  # Unix time on the nodes' clocks, if known
 
 
+class _NodeManifest(_VersionHeader):
+    protocol: str
+    node: str
+    address: Address
+
+
 def write_backup(
     folder: Path,
     protocol: type,
@@ -85,17 +99,59 @@ def write_backup(
         raise BackupError(reason)
     entries = [_Entry(d.node, d.address, d.sha256) for d in disks]
     manifest = _Manifest(VERSION, protocol.__name__, entries, date_s)
-    text = msgspec.json.format(msgspec.json.encode(manifest)) + b"\n"
-    try:
+    with _writing(folder):
         if (folder / MANIFEST).exists() and not overwrite:
             reason = f"{folder} has a backup: choose another, or say overwrite=True"
             raise BackupError(reason)
         for entry, disk in zip(entries, disks, strict=True):
             replace_file(folder / entry.file, disk.data, durable=True)
-        replace_file(folder / MANIFEST, text, durable=True)
-        current = {folder / entry.file for entry in entries}
-        for old in set(folder.glob("[0-9a-f]" * 64 + ".disk")) - current:
-            old.unlink()
+        _commit(folder, manifest, {entry.file for entry in entries})
+
+
+class NodeFolder:
+    """The backup of one running node, which is updated row by row."""
+
+    def __init__(self, path: Path, protocol: type, node: str, address: Address) -> None:
+        self._path = path
+        self._manifest = _NodeManifest(NODE_VERSION, protocol.__name__, node, address)
+        self._is_written = False
+
+    @property
+    def takes_changes(self) -> bool:
+        """Whether the whole state was written, and nobody has deleted its files."""
+        files = self._path / MANIFEST, self._path / DATABASE
+        return self._is_written and all(file.exists() for file in files)
+
+    def write(self, rows: Mapping[RowName, bytes | None], *, is_whole: bool) -> None:
+        """Durably store changed rows, or with `is_whole` replace the backup."""
+        from p2pkit.cluster import node_database  # Pyodide may lack sqlite3
+
+        database = self._path / DATABASE
+        with _writing(self._path):
+            self._path.mkdir(parents=True, exist_ok=True)
+            try:
+                node_database.write_rows(database, rows, is_whole=is_whole)
+            except node_database.DatabaseError as error:
+                reason = f"{database} cannot be written ({error}): use another folder"
+                raise BackupError(reason) from error
+            if is_whole:
+                _commit(self._path, self._manifest, set())
+        self._is_written = True
+
+
+def _commit(folder: Path, manifest: _VersionHeader, disk_files: set[str]) -> None:
+    """Replace the manifest, and delete the disk files that it no longer names."""
+    text = msgspec.json.format(msgspec.json.encode(manifest)) + b"\n"
+    replace_file(folder / MANIFEST, text, durable=True)
+    for path in list(folder.glob("[0-9a-f]" * 64 + ".disk")):
+        if path.name not in disk_files:
+            path.unlink()
+
+
+@contextmanager
+def _writing(folder: Path) -> Iterator[None]:
+    try:
+        yield
     except OSError as error:
         reason = f"{folder} cannot be written ({error.strerror}): choose another folder"
         raise BackupError(reason) from error
@@ -110,6 +166,9 @@ def read_backup(folder: Path, protocol: type) -> list[SavedState]:
             "restore it into nodes of that protocol"
         )
         raise BackupError(reason)
+    if isinstance(manifest, _NodeManifest):
+        data = _read_database(folder / DATABASE)
+        return [SavedState(manifest.node, manifest.address, data)]
     disks = []
     for entry in manifest.disks:
         remedy = f"to go on without {entry.node}, take it out of {MANIFEST}"
@@ -121,18 +180,32 @@ def read_backup(folder: Path, protocol: type) -> list[SavedState]:
     return disks
 
 
+def _read_database(path: Path) -> bytes:
+    from p2pkit.cluster import node_database  # Pyodide may lack sqlite3
+
+    try:
+        return node_database.read_state(path)
+    except node_database.DatabaseError as error:
+        reason = f"{path} cannot be read ({error}): put a copy back, or use a backup"
+        raise BackupError(reason) from error
+
+
 def backup_date_s(folder: Path) -> float:
     """Return the Unix time at which a backup was written; 0 if it does not say."""
-    return _manifest(folder / MANIFEST).date_s
+    manifest = _manifest(folder / MANIFEST)
+    return manifest.date_s if isinstance(manifest, _Manifest) else 0.0
 
 
-def _manifest(path: Path) -> _Manifest:
+def _manifest(path: Path) -> _Manifest | _NodeManifest:
     data = _read(path, "name the folder of a backup")
     try:
         text = decode_text(data)
         version = msgspec.json.decode(text, type=_VersionHeader).version
+        if version == NODE_VERSION:
+            return msgspec.json.decode(text, type=_NodeManifest)
         if version != VERSION:
-            reason = f"{path} has version {version}, not {VERSION}: update p2pkit"
+            known = f"{VERSION} or {NODE_VERSION}"
+            reason = f"{path} has version {version}, not {known}: update p2pkit"
             raise BackupError(reason)
         return msgspec.json.decode(text, type=_Manifest)
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:

@@ -9,16 +9,29 @@ from contextlib import asynccontextmanager, nullcontext, suppress
 from pathlib import Path
 from typing import Any
 
+from msgspec import msgpack
+
 from p2pkit.cli.node import NAME, NodePlan, Service
-from p2pkit.cluster.backup import MANIFEST, SavedState, read_backup, write_backup
+from p2pkit.cluster.backup import MANIFEST, NodeFolder, read_backup
+from p2pkit.cluster.node_database import OUTLINE, RowName
 from p2pkit.core import Address, LocalProtocolError, format_address
 from p2pkit.net import NetNode
+from p2pkit.systems.storage.protocol.changes import Outline
 
 SAVE_S = 2.0
 """Seconds between saves of what no reply waits for, such as the membership table."""
 
 MAX_HELD = 10_000
 """Maximum datagrams that wait for a save; further ones are dropped."""
+
+
+def _outline_of(protocol: Any) -> Outline:
+    """Return a node's outline; without one that fits its `save`, its whole state."""
+    owner = next(base for base in type(protocol).__mro__ if "save" in vars(base))
+    if "_outline" not in vars(owner):  # such as a subclass that saves more
+        return Outline(protocol.save(), {})
+    outline: Outline = protocol._outline()
+    return outline
 
 
 class _Saver:
@@ -30,9 +43,8 @@ class _Saver:
 
     def __init__(self, node: Any, folder: Path, kind: type) -> None:
         self._node = node
-        self._folder = folder
-        self._kind = kind
-        self._saved = b""
+        self._folder = NodeFolder(folder, kind, NAME, node.me.address)
+        self._saved_outline = b""
         self._saved_revision = -1
         self._held: list[tuple[bytes, Address]] = []
         self._is_due = asyncio.Event()
@@ -49,17 +61,26 @@ class _Saver:
         else:
             self._node.lose(to, data, "too many delayed")
 
+    def _take_rows(self, is_whole: bool) -> dict[RowName, bytes | None]:
+        outline = _outline_of(self._node.protocol)
+        rows: dict[RowName, bytes | None] = {}
+        if is_whole or outline.saved != self._saved_outline:
+            rows[OUTLINE] = self._saved_outline = outline.saved
+        for part, (entries, log) in outline.collections.items():
+            changed = log.take()
+            for key in entries if is_whole else changed:
+                value = msgpack.encode(entries[key]) if key in entries else None
+                rows[part, msgpack.encode(key)] = value
+        return rows
+
     async def save(self) -> None:
-        """Write the data if it has changed, and send what has waited for that."""
+        """Write what has changed, and send what has waited for that."""
         node = self._node
         held, self._held = self._held, []
         revision = node.protocol._revision
-        if (saved := node.protocol.save()) != self._saved:
-            disks = [SavedState(NAME, node.me.address, saved)]
-            await asyncio.to_thread(
-                write_backup, self._folder, self._kind, disks, overwrite=True
-            )
-        self._saved = saved
+        is_whole = not self._folder.takes_changes
+        if rows := self._take_rows(is_whole):
+            await asyncio.to_thread(self._folder.write, rows, is_whole=is_whole)
         self._saved_revision = revision
         for data, to in held:
             try:

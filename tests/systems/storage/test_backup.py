@@ -150,7 +150,7 @@ def test_backup_is_overwritten_only_on_request_and_keeps_other_files(tmp_path):
         ("*.disk", b"value", b"valve", "is damaged: to go on without n0"),
         ("*.json", b"{", b"", "is damaged"),
         ("*.json", b'"sha256": "', b'"sha256": "../', "is damaged"),
-        ("*.json", b'"version": 1', b'"version": 2', "update p2pkit"),
+        ("*.json", b'"version": 1', b'"version": 3', "update p2pkit"),
         ("*.json", b"Dynamo", b"Storage", "holds data of Storage"),
     ],
 )

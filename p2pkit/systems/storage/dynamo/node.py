@@ -23,6 +23,7 @@ from p2pkit.systems.storage.dynamo.merkle import MerkleTree, pull
 from p2pkit.systems.storage.dynamo.replica import Replica
 from p2pkit.systems.storage.dynamo.versions import Clock, Siblings, join
 from p2pkit.systems.storage.protocol import members
+from p2pkit.systems.storage.protocol.changes import Outline
 from p2pkit.systems.storage.protocol.tasks import run_pooled, start
 
 MAX_HANDOFFS = 16
@@ -184,10 +185,20 @@ class Dynamo(members.Member):
     def save(self) -> bytes:
         """Serialize the membership table, the data and the nonces of recent writes."""
         replica = self.replica
+        return msgpack.encode((self._saved_table(), replica.data, [*replica.nonces]))
+
+    def _outline(self) -> Outline:
+        replica = self.replica
+        saved = msgpack.encode((self._saved_table(), {}, []))
+        data = replica.data, replica.changed_keys
+        nonces = replica.nonces, replica.changed_nonces
+        return Outline(saved, {1: data, 2: nonces})
+
+    def _saved_table(self) -> members.MemberTable:
         table = self.members.saved()
         if not self._joining.is_done:  # it is no full member yet
             table = tuple(entry for entry in table if entry[0] != self.members.me)
-        return msgpack.encode((table, replica.data, [*replica.nonces]))
+        return table
 
     def restore(self, saved: bytes) -> None:
         """Load what `save` returned."""

@@ -18,6 +18,7 @@ from p2pkit.protocols.anti_entropy import Updated
 from p2pkit.systems.storage.dynamo import messages as m
 from p2pkit.systems.storage.dynamo.merkle import MerkleTree, digest
 from p2pkit.systems.storage.dynamo.versions import MERGE_POLICIES, Siblings
+from p2pkit.systems.storage.protocol.changes import ChangeLog
 from p2pkit.systems.storage.protocol.members import Members
 
 MAX_NONCES = 16_384
@@ -45,6 +46,8 @@ class Replica:
         self.writers = defaultdict[bytes, str](partial(new_writer_name, members.ctx))
         self.revision = 0  # counts changes, which must be saved before a reply
         self.nonces = Recent[str, None](MAX_NONCES)
+        self.changed_keys = ChangeLog()
+        self.changed_nonces = ChangeLog()
 
     def get(self, key: bytes) -> Siblings:
         return self.data.get(key, Siblings())
@@ -68,10 +71,16 @@ class Replica:
             name = self.writers[key]
             new = old.write(name, write.value, write.context, write.time_us)
             if self.accept(key, new):
-                self.nonces.put(write.nonce, None)
+                self._remember(write.nonce)
         if key not in self.data:
             self.writers.pop(key, None)
         return write.nonce in self.nonces and key in self.data
+
+    def _remember(self, nonce: str) -> None:
+        if len(self.nonces) >= self.nonces.limit:
+            self.changed_nonces.note(next(iter(self.nonces)))  # about to be evicted
+        self.nonces.put(nonce, None)
+        self.changed_nonces.note(nonce)
 
     def deliverable_keys(self) -> list[bytes]:
         """Return the hinted keys for which an intended replica is up."""
@@ -93,6 +102,7 @@ class Replica:
                 self.hints[key].discard(home)
                 if not self.hints[key]:
                     del self.hints[key], self.data[key]
+                    self.changed_keys.note(key)
                     self.writers.pop(key, None)
                     return
 
@@ -107,6 +117,8 @@ class Replica:
 
     def store(self, key: bytes, state: Siblings, hint: Address | None = None) -> None:
         """Store a key; add it to the Merkle trees if it is ours, else to the hints."""
+        if self.data.get(key) != state:
+            self.changed_keys.note(key)
         self.data[key] = state
         homes = self.members.owners(key, self.config.n)
         me = self.members.me

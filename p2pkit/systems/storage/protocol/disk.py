@@ -1,5 +1,6 @@
 """A node's fragment store: at most one fragment per value, and only complete ones."""
 
+from p2pkit.systems.storage.protocol.changes import ChangeLog
 from p2pkit.systems.storage.protocol.messages import Fragment, StorageConfig, Store
 from p2pkit.systems.storage.protocol.reed_solomon import fragment_bytes
 
@@ -18,6 +19,7 @@ class Disk:
         self.used_bytes = 0
         self.revision = 0  # counts changes, which must be saved before a reply
         self.fragments: dict[bytes, Fragment] = {}
+        self.changed = ChangeLog()
         self._partial: dict[tuple[bytes, int], bytearray] = {}
         self._partial_bytes = 0
 
@@ -25,10 +27,12 @@ class Disk:
         self.drop(key)
         self.revision += 1
         self.fragments[key] = fragment
+        self.changed.note(key)
         self.used_bytes += len(fragment.data) + ENTRY_BYTES
 
     def drop(self, key: bytes) -> None:
         if old := self.fragments.pop(key, None):
+            self.changed.note(key)
             self.used_bytes -= len(old.data) + ENTRY_BYTES
 
     def scrub(self, key: bytes) -> None:

@@ -17,6 +17,7 @@ from p2pkit import core
 from p2pkit.core import Context, Id, Operation, RequestTimeout, brief, short
 from p2pkit.systems.storage.protocol import members
 from p2pkit.systems.storage.protocol import messages as m
+from p2pkit.systems.storage.protocol.changes import Outline
 from p2pkit.systems.storage.protocol.disk import Disk
 from p2pkit.systems.storage.protocol.holders import Holders
 from p2pkit.systems.storage.protocol.repair import Repair
@@ -124,6 +125,10 @@ class Storage(members.Member):
         """Save the membership table and the fragments."""
         state = self.members.saved(), self.config.k, self.disk.fragments
         return msgpack.encode(state)
+
+    def _outline(self) -> Outline:
+        saved = msgpack.encode((self.members.saved(), self.config.k, {}))
+        return Outline(saved, {2: (self.disk.fragments, self.disk.changed)})
 
     def restore(self, saved: bytes) -> None:
         """Load what `save` returned."""
