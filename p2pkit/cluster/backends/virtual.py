@@ -57,6 +57,16 @@ which would take five times as long if each were drawn."""
 _LOOP_SHARE = 0.05
 """The fraction of such a loop's wall-clock time that its frames may take."""
 
+_UNPACED_S = FRAMES_PER_DOUBLING * STEP_S
+"""Virtual time after a followed call or a fault in which an `advance` that begins gets
+all its frames. A later one is in an idle loop, if only recordings watch."""
+
+_IDLE_LOOP_SHARE = 0.2
+"""The wall-clock time that such a loop's frames may take, relative to its own."""
+
+_MAX_GAP_SHARE = 0.1
+"""The most virtual time between two of them, relative to the loop's length so far."""
+
 MUTATING_COMMANDS = frozenset(
     {"add", "join", "maintain", "call", "kill", "stop", "pause", "resume", "clock_rate"}
     | {"clock_step", "plan", "place", "forge", "converge"}
@@ -87,6 +97,7 @@ class VirtualCarrier:
     on_losses: Callable[[Any], object]  # never called: it drops no records
     on_lost_answer: Callable[[bytes, Record], None]
     is_paced = False  # whether its owner keeps it in step with the wall clock
+    has_only_recorders = False  # whether no watcher shows frames as they come
 
     def __init__(self, task: HostConfig) -> None:
         self._task = task
@@ -96,8 +107,11 @@ class VirtualCarrier:
         self._ticks = 0
         self._idle_polled_s = 0.0
         self._waits = 0  # those that let time pass, since a command ended a loop
+        self._loop_began_s = 0.0  # when a command last ended a loop
+        self._is_idle_loop = False
         self._is_listening = False  # a window needs each message when it is sent
         self._frame_due_s = 0.0  # in a long loop, on the wall clock
+        self._frame_cost_s = 0.0  # of the latest frame
         self._deferring_thread: int | None = None  # it has left changes unpublished
         # For the journal: whether the current action is recorded, the number of
         # changes, and the time of the first unrecorded change.
@@ -147,10 +161,13 @@ class VirtualCarrier:
         with _interrupts.deferred(self.simulation), self.lock:
             if command in MUTATING_COMMANDS:
                 self._mark_changed()
+            if command in _ENDS_LOOP:
+                self._leave_idle_loop()
             with _interrupts.NodeCode(self.simulation):
                 operation = self._population.do(command, *args)
             if command in _ENDS_LOOP:
                 self._waits = 0
+                self._loop_began_s = self.now()
             if command in ("listen", "unlisten"):
                 self._is_listening = command == "listen"
             if command in ("watch", "flush"):
@@ -187,8 +204,11 @@ class VirtualCarrier:
 
     def advance(self, seconds: float) -> None:
         with _interrupts.deferred(self.simulation), self.lock:
-            self._advance_clock(seconds)
-            self._publish(rest=True)
+            if self.has_only_recorders and self.now() - self._loop_began_s > _UNPACED_S:
+                self._advance_idle_loop(seconds)
+            else:
+                self._advance_clock(seconds)
+                self._publish(rest=True)
 
     def step(self) -> None:
         with _interrupts.deferred(self.simulation), self.lock:
@@ -268,16 +288,41 @@ class VirtualCarrier:
 
     def _advance_clock(self, seconds: float) -> None:
         require_outside_callback(self)
+        self._leave_idle_loop()
         self._restart_ticker(self._publish)
         self.simulation.advance(seconds)
         self._publish()
 
-    def _restart_ticker(self, publish: Callable[[], None]) -> None:
+    def _advance_idle_loop(self, seconds: float) -> None:
+        """Go on as if the loop were one long call, with fewer frames."""
+        require_outside_callback(self)
+        ticks = self._ticks if self._is_idle_loop else 0
+        self._is_idle_loop = True
+        self._restart_ticker(self._publish_in_idle_loop, ticks)
+        self.simulation.advance(seconds)
+        self._publish_in_idle_loop()
+
+    def _publish_in_idle_loop(self) -> None:
+        now_s = self.now()
+        max_gap_s = max(_UNPACED_S, _MAX_GAP_SHARE * (now_s - self._loop_began_s))
+        is_overdue = now_s - self._idle_polled_s > max_gap_s
+        if is_overdue or not self._is_idle_loop:  # a scheduled fault may end the loop
+            self._publish()
+        else:
+            self._publish_if_due()
+
+    def _leave_idle_loop(self) -> None:
+        """Publish what the loop has left out, before the run takes a turn."""
+        if self._is_idle_loop and self._deferring_thread is not None:
+            self._publish()
+        self._is_idle_loop = False
+
+    def _restart_ticker(self, publish: Callable[[], None], ticks: int = 0) -> None:
         """Reset the frame interval when a caller starts to advance the clock."""
         if self.simulation.is_running:
             # An invariant inspects nodes after each event, and so after each tick.
             return
-        self._ticks = 0
+        self._ticks = ticks
         if self._ticker is not None:
             self._ticker.cancel()
             self._ticker = None
@@ -307,16 +352,22 @@ class VirtualCarrier:
         if self._population.telemetry is None:
             return
         began_s = time.monotonic()
-        rest = rest or self.now() - self._idle_polled_s >= IDLE_POLL_S
+        rest |= self._is_idle_loop
+        rest |= self.now() - self._idle_polled_s >= IDLE_POLL_S
         if rest:
             self._idle_polled_s = self.now()
         self._on_update(self._population.collect_update(rest=rest))
         ended_s = time.monotonic()
-        delay_s = (ended_s - began_s) / _LOOP_SHARE
+        cost_s = ended_s - began_s
+        delay_s = cost_s / _LOOP_SHARE
+        if self._is_idle_loop:  # one stall of the process must not leave a long gap
+            delay_s = min(cost_s, self._frame_cost_s) / _IDLE_LOOP_SHARE
+        self._frame_cost_s = cost_s
         self._frame_due_s = ended_s + min(delay_s, MAX_DELAY_S)
 
     def _run(self, future: Future[Any], limit_s: float) -> bool:
         require_outside_callback(self)
+        self._leave_idle_loop()
         ended: Operation[None] = Operation("wait")
         given_up = False
 

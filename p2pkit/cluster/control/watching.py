@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Self
 
 import msgspec
 
+from p2pkit.cluster.backends.virtual import VirtualCarrier
 from p2pkit.cluster.control.hosts import COMMAND_TIMEOUT_S, Hosts
 from p2pkit.cluster.control.members import NodeRecord
 from p2pkit.cluster.control.operations import REPLY_TIMEOUT_S, FollowedOperations
@@ -51,19 +52,25 @@ class Watchers:
         self.is_closed = False
         self._lock = threading.RLock()
         self._watchers: dict[object, float] = {}  # marks per second, by watcher
+        self._recorders: set[object] = set()
 
     @property
     def is_active(self) -> bool:
         return bool(self._watchers)
 
-    def open_feed(self, marks_hz: float) -> Feed:
-        """Return a new feed of frames, which begins with the cluster's full state."""
+    def open_feed(self, marks_hz: float, *, is_recorder: bool = False) -> Feed:
+        """Return a new feed of frames, which begins with the cluster's full state.
+
+        A recorder shows no frame as it comes, so idle virtual time may give it fewer.
+        """
         if not marks_hz >= 0:
             meaning = "how many marks a second a picture shows"
             reason = f"marks_hz is {meaning}, not {marks_hz}"
             raise ClusterError(reason)
         with self._lock:
             token = object()
+            if is_recorder:
+                self._recorders.add(token)
             self.join(token, marks_hz)
             return self.frame_builder.open(marks_hz, partial(self._on_close, token))
 
@@ -73,6 +80,7 @@ class Watchers:
             is_first = not self._watchers
             before = self._sample_size()
             self._watchers[watcher] = marks_hz
+            self._update_pace()
             if is_first:
                 is_real = bool(self._hosts.carrier.epoch_s)
                 self.frame_builder.begin_scene(is_paced=is_real)
@@ -83,7 +91,11 @@ class Watchers:
     def leave(self, watcher: object) -> None:
         """Remove a watcher, if present; stop the hosts' reports after the last."""
         with self._lock:
-            if self._watchers.pop(watcher, None) is None or self._watchers:
+            if self._watchers.pop(watcher, None) is None:
+                return
+            self._recorders.discard(watcher)
+            self._update_pace()
+            if self._watchers:
                 return
             self.frame_builder.end_scene()
             self._hosts.broadcast("unwatch")
@@ -125,6 +137,10 @@ class Watchers:
     def _on_close(self, token: object, feed: Feed) -> None:
         self.frame_builder.remove_feed(feed)
         self.leave(token)
+
+    def _update_pace(self) -> None:
+        if isinstance(carrier := self._hosts.carrier, VirtualCarrier):
+            carrier.has_only_recorders = 0 < len(self._recorders) == len(self._watchers)
 
     def _sample_size(self) -> int:
         """Return the number of messages that each host samples per batch."""

@@ -38,7 +38,7 @@ class Backlog:
         self._history = History()
         self._run = cluster.run
         self._rewinds = list(cluster.journal.rewinds)
-        self._feed = self._run.watching.open_feed(marks_hz)
+        self._feed = self._run.watching.open_feed(marks_hz, is_recorder=True)
         self._lock = threading.RLock()
         self._is_closed = False
         threading.Thread(target=self._record, name="backlog", daemon=True).start()
@@ -103,7 +103,7 @@ class Backlog:
             return
         rewinds = list(self._cluster.journal.rewinds)
         at_s = min(rewinds[len(self._rewinds) :])
-        self._feed = run.watching.open_feed(self._marks_hz)
+        self._feed = run.watching.open_feed(self._marks_hz, is_recorder=True)
         frames = self._feed.take(0.0)
         self._run = run
         self._rewinds = rewinds
