@@ -89,6 +89,14 @@ def is_kept(
     return sent == arrived or repr(returned) in kept
 
 
+def with_value(
+    replies: list[LoggedMessage], value: bytes, codec: Codec
+) -> list[LoggedMessage]:
+    """Return the replies that have exactly this value in a field."""
+    text = repr(value)
+    return [reply for reply in replies if text in _fields_of(reply, codec).values()]
+
+
 def may_overshoot(
     way_out: list[LoggedMessage], way_back: list[LoggedMessage], codec: Codec
 ) -> bool:

@@ -23,6 +23,7 @@ from p2pkit.calls.result_sources import (
     has_arrived_before,
     is_kept,
     may_overshoot,
+    with_value,
 )
 from p2pkit.calls.summary import (
     DOWN,
@@ -440,11 +441,27 @@ class SummaryBuilder:
             return route[: targets.index(result.source) + 1]
         return _without_exchange(route)
 
-    def _results(self, last: LoggedMessage | None) -> Iterator[LoggedMessage]:
-        """Yield the messages that brought the result to the caller, earliest first."""
+    def _results(self, last: LoggedMessage | None) -> list[LoggedMessage]:
+        """Return the messages that brought the result to the caller, earliest first."""
+        offers = list(self._offers(last))
+        if not self._requests:  # a search returns all hits, but a lookup may reject one
+            return offers
+        result = self._operation.result
+        if not isinstance(result, bytes):
+            return [offer for offer in offers if offer is last]
+        if exact := with_value(offers, result, self._run.wire_class.codec):
+            return exact
+        # The value is nested in a field, or too long for the log.
+        return [
+            offer
+            for offer in offers
+            if offer is last or (result and result in offer.sent.what[0])
+        ]
+
+    def _offers(self, last: LoggedMessage | None) -> Iterator[LoggedMessage]:
+        """Yield the results that reached the caller in time, earliest first."""
         operation = self._operation
-        result = operation.result
-        if operation.ended_s is None or result is None:
+        if operation.ended_s is None or operation.result is None:
             return
         end = self._own_ends[-1] if self._own_ends else None
         returned_s = end.at_s if end else operation.ended_s
@@ -455,11 +472,7 @@ class SummaryBuilder:
             is_in_time = message.arrived_s < returned_s or message is last
             if self._requests and end:  # also within one tick of the clock
                 is_in_time |= has_arrived_before(message, end)
-            if not (is_result and is_in_time and message.target == self.summary.origin):
-                continue
-            # A search returns all hits, but a lookup may reject a value.
-            has_value = isinstance(result, bytes) and result in message.sent.what[0]
-            if not self._requests or has_value or message is last:
+            if is_result and is_in_time and message.target == self.summary.origin:
                 yield message
 
 

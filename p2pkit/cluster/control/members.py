@@ -13,8 +13,14 @@ from p2pkit.core import Address, ClusterError, Counters, Crashed
 from p2pkit.faults import Plan
 from p2pkit.observe import NodeSnapshot
 
-IS_AWAY = "is away: her laptop is not connected"
-"""What follows a student's name in the error of a call that a gap has ended."""
+ABSENCES = {
+    "away": "is away: her laptop is not connected",
+    "left": "has left the room",
+    "crashed": "has crashed: her class raised an error, which her laptop shows",
+    "stuck": "is stuck: her class does not return, and her laptop shows where",
+    "dropped": "was dropped: she exceeded a limit of the room, which her laptop names",
+}
+"""Why a student's node has no laptop behind it, and what follows her name in errors."""
 
 
 class NodeRecord:
@@ -51,6 +57,7 @@ class NodeRecord:
         # In a room: the state to which it returns after a gap in its laptop's network.
         # It is dead meanwhile, and any change of its state ends that.
         self.away_state = ""
+        self.absence = ""  # in a room: a key of `ABSENCES`, until its state changes
         # Set while its process is paused
         self.paused_snapshot: NodeSnapshot | None = None
 
@@ -63,6 +70,7 @@ class NodeRecord:
     def state(self, state: str) -> None:
         self._state = state
         self.away_state = ""
+        self.absence = ""
         if state != "dead":
             self.cause_of_death = ""
             self.has_failed = False
@@ -191,7 +199,7 @@ def group_by_host(nodes: Iterable[NodeRecord]) -> dict[int, list[NodeRecord]]:
 def warn_of_failed_joins(errors: Sequence[str]) -> bool:
     """Log one warning for errors like ``name: reason``; return whether it did."""
     # A join that a kill or a stop has ended did not fail.
-    endings = "was killed", "was stopped", IS_AWAY
+    endings = "was killed", "was stopped", *ABSENCES.values()
     errors = [error for error in errors if not error.endswith(endings)]
     if errors:
         more = f"; and {len(errors) - 3} more" if len(errors) > 3 else ""

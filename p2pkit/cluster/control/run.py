@@ -124,6 +124,7 @@ class ClusterRun:
         self.captured: Callable[[], Packets | None] = lambda: None  # the latest
         self.on_host_restart: list[Callable[[int], object]] = []  # called with the host
         self.on_move: list[Callable[[], object]] = []  # a node has another address
+        self.on_state_change: list[Callable[[NodeRecord], object]] = []
         self.kinds = [NodeKind(task.protocol_class, task.config)]
         self.routers: _Routers | None = None
         self.wire_class = task.node_class()  # with the NAT traversal layer, if any
@@ -606,7 +607,7 @@ class ClusterRun:
         bound = method.positional(args, kwargs) if kwargs else args
         if node.state != "alive" and not (waits and node.state == "paused"):
             fix = "resume" if node.state == "paused" else "restart"
-            remedy = f"{fix}({index}) first"
+            remedy = "let her join again" if node.absence else f"{fix}({index}) first"
             reason = f"{node.name} is {node.state} and cannot {verb}: {remedy}"
             if node.away_state:
                 reason = f"{node.name} is away, so her node is dead and cannot {verb}"
@@ -747,6 +748,8 @@ class ClusterRun:
         self.members.update(node)
         self.uptime.update(node, self.carrier.now())
         self.frame_builder.on_state(node.name, node.state)
+        for call in self.on_state_change:
+            call(node)
 
     def _on_record(self, record: Record) -> None:
         self.trace.append(record)

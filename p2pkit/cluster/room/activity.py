@@ -40,6 +40,7 @@ class Activity(NamedTuple):
     roster: dict[int, tuple[str, Contact]]
     node: NodeReading | None
     messages: tuple[LoggedMessage, ...]
+    is_halted: bool  # the lecturer has ended her node, and she still has her seat
 
 
 class MessageLog:

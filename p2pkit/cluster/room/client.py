@@ -23,6 +23,11 @@ RECONNECT_S = 600.0
 RETRY_S = 0.5
 """How long a guest tries to connect again after a gap, and its pause between tries."""
 
+BUSY_CHECK_S = 0.25
+
+FAREWELL_S = 2.0
+"""How long a guest that has ended waits for the room to confirm that."""
+
 _LOST = (
     "the connection to the room is lost, as after a closed lid or a change of network"
 )
@@ -34,6 +39,7 @@ class Client:
     The callbacks run in the connection's thread. After `on_gap`, which gets the reason,
     it connects again unless it is closed. `on_end` is called once, with the reason why
     the session has ended and whether the student has brought that about.
+    `is_stuck` returns whether her class has been handling one input for too long.
     """
 
     def __init__(
@@ -43,12 +49,15 @@ class Client:
         on_input: Callable[[frames.Input], None],
         on_gap: Callable[[str], None],
         on_end: Callable[[ClusterError, bool], None],
+        is_stuck: Callable[[], bool],
     ) -> None:
         self._address = address
         self._hello = hello
         self._on_input = on_input
         self._on_gap = on_gap
         self._on_end = on_end
+        self._is_stuck = is_stuck
+        self._is_closing = False
         self._certificate = b""  # of the room
         self._unanswered = 0  # inputs of this connection
         self._outdated = 0  # inputs of earlier ones, whose answers are left out
@@ -58,10 +67,13 @@ class Client:
         self._writer: asyncio.StreamWriter | None = None
         self._is_greeted = False  # nothing may be written ahead of the hello
         self._task = self._loop.create_task(self._run())
+        self._thread = threading.Thread(target=self._work, name="p2pkit-client")
+        self._thread.daemon = True
 
     def start(self) -> None:
         """Start connecting."""
-        threading.Thread(target=self._work, name="p2pkit-client", daemon=True).start()
+        self._call_soon(self._report_if_stuck)
+        self._thread.start()
 
     def send(self, frame: frames.Frame) -> None:
         """Send a frame, from any thread; does nothing while there is no connection."""
@@ -69,9 +81,28 @@ class Client:
         write = self._write_answer if is_answer else self._write
         self._call_soon(write, frames.pack(frame))
 
-    def close(self) -> None:
-        """End the connection, from any thread."""
-        self._call_soon(self._task.cancel)
+    def close(self, last: frames.Ended | None) -> None:
+        """End the connection, from any thread; `last` tells the room why."""
+        self._call_soon(self._close, last)
+
+    def wait_closed(self) -> None:
+        """Wait for the end of `close`, so that a program may exit after it."""
+        if self._thread.is_alive() and self._thread is not threading.current_thread():
+            self._thread.join(FAREWELL_S)
+
+    def _close(self, last: frames.Ended | None) -> None:
+        self._is_closing = True
+        if last is None or not self._is_greeted:
+            self._task.cancel()
+            return
+        # To disconnect at once could reset the connection, and lose this frame.
+        self._write(frames.pack(last))
+        self._loop.call_later(FAREWELL_S, self._task.cancel)
+
+    def _report_if_stuck(self) -> None:
+        if self._is_stuck():
+            self._write(frames.pack(frames.Busy()))
+        self._loop.call_later(BUSY_CHECK_S, self._report_if_stuck)
 
     def _call_soon(self, call: Callable[..., object], *args: object) -> None:
         with suppress(RuntimeError):  # the loop is closed
@@ -120,6 +151,8 @@ class Client:
         hello = replace(self._hello, token=tls.token_for(self._certificate))
         last = await self._converse(reader, hello)
         while isinstance(last, frames.Suspended):
+            if self._is_closing:
+                return frames.Dismissed(last.reason)
             self._disconnect()
             self._on_gap(printable(last.reason))
             reader = await self._reconnect()

@@ -65,12 +65,16 @@ class Connection:
     """One admitted guest's connection; `number` tells it from her earlier ones.
 
     `dismissal` is the reason why the room has ended it for good, if it has.
+    `absence` says why her node is down once it has ended; see `members.ABSENCES`.
+    `is_busy`: her laptop says that her class, not the network, holds up the answer.
     """
 
     def __init__(self, writer: asyncio.StreamWriter, number: int) -> None:
         self.number = number
         self.is_open = True
         self.dismissal = ""
+        self.absence = "away"
+        self.is_busy = False
         self._writer = writer
         self._queued: deque[_Pending] = deque()
         self._queued_from = Counter[Address]()
@@ -123,9 +127,12 @@ class Connection:
         if not self._unanswered:
             self.send(Input(frames.Heartbeat()))
 
-    def dismiss(self, reason: str, *, is_expected: bool = False) -> None:
+    def dismiss(
+        self, reason: str, *, is_expected: bool = False, absence: str = "away"
+    ) -> None:
         """End the session; the guest then closes the connection."""
         if self.is_open:
+            self.absence = absence
             self.dismissal = truncate(reason, 1000)
             self._end(frames.Dismissed(self.dismissal, is_expected))
 
@@ -146,7 +153,7 @@ class Connection:
         on_report: Callable[[Report], None],
         on_request: Callable[[Request], None],
     ) -> None:
-        """Read the guest's frames, until it gives up its seat or is dismissed.
+        """Read the guest's frames, until it ends, gives up its seat or is dismissed.
 
         Raises what `read_frame` and the handlers raise.
         """
@@ -156,11 +163,17 @@ class Connection:
             )
             if not self.is_open or isinstance(frame, Leave):
                 return
+            if isinstance(frame, frames.Ended):
+                reason = "your node has ended"
+                self.dismiss(reason, is_expected=True, absence=frame.absence)
+                return
             began_s = time.thread_time()
             if isinstance(frame, Answer):
                 self._on_answer(frame)
             elif isinstance(frame, Report):
                 on_report(frame)
+            elif isinstance(frame, frames.Busy):
+                self.is_busy = True
             else:
                 on_request(frame)
             cost = _cost_of(frame) + size_bytes / _BYTES_PER_MESSAGE
@@ -177,6 +190,7 @@ class Connection:
             reason = f"your node sends over {frames.MAX_OUTPUTS:,} messages at once"
             raise LimitExceeded(reason)
         self._silent_heartbeats = 0
+        self.is_busy = False
         on_answer = self._unanswered.popleft().on_answer
         if on_answer is not None:
             on_answer(answer)
@@ -209,7 +223,7 @@ def _count_outputs(answer: Answer) -> int:
     return sum(isinstance(effect, Sent | Emitted) for effect in answer.effects)
 
 
-def _cost_of(frame: Answer | Report | Request) -> float:
+def _cost_of(frame: frames.Frame) -> float:
     if isinstance(frame, Answer):
         return _FRAME_COST + _count_outputs(frame) + _EFFECT_COST * len(frame.effects)
     return _REQUEST_COST if isinstance(frame, Request) else _FRAME_COST

@@ -105,6 +105,12 @@ class Suspended(Frame, frozen=True):
     reason: Text
 
 
+class HandoverPart(Frame, frozen=True):
+    """A part of what the seat has stored, for the next `Start`; see ``handover.py``."""
+
+    data: Value
+
+
 class Start(Frame, frozen=True):
     """Make a new node of the guest's class, unless it has the node of this `life`."""
 
@@ -174,7 +180,7 @@ class Heartbeat(Frame, frozen=True):
 
 
 NodeTask = Deliver | Fire | Call | Granted
-Task = NodeTask | Start | Declined | Halt | Notice | Roster | Heartbeat
+Task = NodeTask | HandoverPart | Start | Declined | Halt | Notice | Roster | Heartbeat
 
 
 class Input(Frame, frozen=True):
@@ -247,8 +253,20 @@ class Leave(Frame, frozen=True):
     """The guest gives up its seat."""
 
 
+class Busy(Frame, frozen=True):
+    """The guest's class has been handling one input for seconds."""
+
+
+class Ended(Frame, frozen=True):
+    """The guest's node has ended for good; the seat stays hers."""
+
+    absence: Literal["crashed", "left"]
+
+
+_FromGuest = Answer | Report | Request | Leave | Busy | Ended
+
 decode_hello = msgspec.msgpack.Decoder(Hello).decode
-decode_from_guest = msgspec.msgpack.Decoder(Answer | Report | Request | Leave).decode
+decode_from_guest = msgspec.msgpack.Decoder(_FromGuest).decode
 decode_from_room = msgspec.msgpack.Decoder(Input | Dismissed | Suspended).decode
 
 UNDECODABLE = (msgspec.MsgspecError, UnicodeDecodeError, RecursionError)

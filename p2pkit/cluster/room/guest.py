@@ -112,8 +112,12 @@ class Guest(Closing):
         self._lock = threading.Lock()
         self._error: ClusterError | None = None  # why it has ended
         self._has_ended = threading.Event()
-        self._client = Client(room, hello, self._on_input, self._on_gap, self._end)
-        self._worker = Worker(self._name, protocol_class, self._client.send, self._end)
+        self._client = Client(
+            room, hello, self._on_input, self._on_gap, self._end, self._is_stuck
+        )
+        self._worker = Worker(
+            self._name, protocol_class, self._client.send, self._on_crash
+        )
         with close_on_error(self):
             self._client.start()
             _result(self._worker.seated, "the wait for your seat", SEAT_TIMEOUT_S)
@@ -152,7 +156,9 @@ class Guest(Closing):
 
     def close(self) -> None:
         """Leave the room, as if your node had crashed; the seat stays yours."""
-        self._end(ClusterError("you have left the room"), is_expected=True)
+        error = ClusterError("you have left the room")
+        self._end(error, is_expected=True, last=frames.Ended("left"))
+        self._client.wait_closed()
 
     def __getattr__(self, verb: str) -> Callable[..., Any]:
         if verb.startswith("_"):
@@ -238,6 +244,12 @@ class Guest(Closing):
         self._has_ended.wait(LEAVE_WAIT_S)
         self.close()
 
+    def _is_stuck(self) -> bool:
+        return self._worker.is_stuck
+
+    def _on_crash(self, error: ClusterError) -> None:
+        self._end(error, last=frames.Ended("crashed"))
+
     def _on_gap(self, reason: str) -> None:
         if not self._worker.bridge_gap():
             self._end(ClusterError(reason))
@@ -248,13 +260,19 @@ class Guest(Closing):
         ending = "" if self._error is None else str(self._error)
         messages = worker.messages.read()
         status = "reconnecting" if worker.is_away and not ending else self.state
-        return Activity(status, ending, worker.roster, worker.report(), messages)
+        node = worker.report()
+        return Activity(status, ending, worker.roster, node, messages, worker.is_halted)
 
     def _on_input(self, frame: frames.Input) -> None:
         self._worker.put(frame)
 
-    def _end(self, error: ClusterError, is_expected: bool = False) -> None:
-        """Stop the node and the connection, and tell the student why."""
+    def _end(
+        self,
+        error: ClusterError,
+        is_expected: bool = False,
+        last: frames.Ended | None = None,
+    ) -> None:
+        """Stop the node and the connection; tell her why, and the room with `last`."""
         with self._lock:
             if self._error is not None:
                 return
@@ -262,7 +280,7 @@ class Guest(Closing):
                 error = ClusterError(f"{error}; it was {where}")
             self._error = error
         self._has_ended.set()
-        self._client.close()
+        self._client.close(last)
         calls = list(self._worker.own_calls.values())
         futures = [self._worker.seated, self._worker.joined]
         futures += [call.future for call in calls]

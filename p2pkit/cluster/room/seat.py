@@ -98,6 +98,10 @@ class Seat:
         settings = dump_value(_settings_of(config), frames.MAX_VALUE_BYTES)
         seed = ctx.rng.getrandbits(60)
         nodes = len(type(self)._addresses())
+        for at in range(0, len(student.handover), frames.MAX_VALUE_BYTES):
+            part = student.handover[at : at + frames.MAX_VALUE_BYTES]
+            self._connection.send(frames.Input(frames.HandoverPart(part)))
+        student.handover = b""
         self._forward(
             frames.Start(me, settings, seed, ctx.epoch_s, nodes, student.life)
         )

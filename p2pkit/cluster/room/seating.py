@@ -10,13 +10,14 @@ from functools import partial
 from typing import Any
 
 from p2pkit.cluster.control.calls import READ_ONLY_METHODS
-from p2pkit.cluster.control.members import IS_AWAY, NodeRecord
+from p2pkit.cluster.control.members import ABSENCES, NodeRecord
 from p2pkit.cluster.control.run import ClusterRun
 from p2pkit.cluster.room.admission import look_alike
+from p2pkit.cluster.room.handover import MAX_HANDOVER_BYTES, Handover, take_over
 from p2pkit.cluster.room.news import Arrived, Back, Left, News, Requested, Resigned
 from p2pkit.cluster.room.ring_repair import is_ring, repair_ring
 from p2pkit.cluster.room.server import LOCKED, RoomServer
-from p2pkit.cluster.room.values import classes_of
+from p2pkit.cluster.room.values import classes_of, dump_exactly
 from p2pkit.core import (
     Address,
     ClusterError,
@@ -25,6 +26,7 @@ from p2pkit.core import (
     brief,
     format_address,
 )
+from p2pkit.core._proxies.values import NotSerializable
 from p2pkit.core._waits import wait_for_all
 
 MAX_LISTED = 8
@@ -60,6 +62,8 @@ class Seating:
         self._arrivals = queue.SimpleQueue[Arrived | None]()
         self._joining: Future[Any] | None = None  # the latest bootstrap
         self.former_names: dict[str, str] = {}
+        self._handovers: dict[int, Handover | None] = {}  # by a taken seat's index
+        self._status_lock = threading.RLock()  # any thread may change a node's state
         self._all_back = threading.Event()
         run.is_confined = True  # or a guest could have nodes send to local services
         classes = classes_of(run.task.protocol_class)
@@ -68,6 +72,7 @@ class Seating:
         self.address = format_address(address)
         self.publish()
         run.on_move.append(self.publish)
+        run.on_state_change.append(self._on_state_change)
         _start_thread(self._read_news)
         _start_thread(self._seat_arrivals)
 
@@ -105,10 +110,17 @@ class Seating:
 
     def require_connected(self, name: str) -> None:
         """Raise `ClusterError` if this is a student whose laptop is gone."""
-        if name in self.former_names and not self._command("is_connected", name):
+        absence = self._command("absence", name) if name in self.former_names else ""
+        if absence == "away":
             reason = (
                 f"the laptop of {name} is not connected: wait for it, let her join "
                 "again, or remove her to free the seat"
+            )
+            raise ClusterError(reason)
+        if absence:
+            reason = (
+                f"{name} {ABSENCES[absence]}. Let her join again, or remove her to "
+                "free the seat"
             )
             raise ClusterError(reason)
 
@@ -134,7 +146,17 @@ class Seating:
             entry = "closed to newcomers" if self.is_locked else f"code {self.code}"
             run.frame_builder.meters.secret = self.code
             run.frame_builder.set_status("Room", f"{self.address}, {entry}")
-            run.frame_builder.set_status("Students", _list_latest([*self.former_names]))
+            self._show_students()
+
+    def _on_state_change(self, node: NodeRecord) -> None:
+        if node.name in self.former_names:
+            self._show_students()
+
+    def _show_students(self) -> None:
+        with self._status_lock:
+            nodes = map(self._run.by_name.get, list(self.former_names))
+            students = _list_latest(list(filter(None, nodes)))
+            self._run.frame_builder.set_status("Students", students)
 
     def _node_of(self, name: str) -> NodeRecord:
         for student in self.former_names:
@@ -182,8 +204,9 @@ class Seating:
                     self._seat(news)
                 case Left(name) if name in self.former_names:
                     node = self._run.by_name[name]
-                    if node.state != "dead" and self._command("is_vacant", name):
-                        self._suspend(node)
+                    absence = self._command("why_vacant", name)
+                    if absence and node.state != "dead":
+                        self._mark_absent(node, absence)
                 case Back(name) if self._command("needs_seat", news):
                     self._resume(self._run.by_name[name])
                 case Resigned(name) if name in self.former_names:
@@ -197,18 +220,23 @@ class Seating:
             if self._run.carrier.is_up(HOST):
                 _log.warning("the room failed to serve %s: %s", news.name, error)
 
-    def _suspend(self, node: NodeRecord) -> None:
-        """Show a node as down, while its laptop keeps its state."""
+    def _mark_absent(self, node: NodeRecord, absence: str) -> None:
+        """Show a node as down; if it is only away, its laptop keeps its state."""
         state = node.state
-        self._run.kill(node, "disconnected", IS_AWAY)
-        node.mark_dead(f"The laptop of {node.name} is not connected")
-        node.away_state = state
+        if absence == "away":
+            self._run.kill(node, "disconnected", ABSENCES[absence])
+            node.mark_dead(f"The laptop of {node.name} is not connected")
+            node.away_state = state
+        else:
+            self._run.kill(node, absence, ABSENCES[absence])
+        node.absence = absence
+        self._show_students()
 
     def _resume(self, node: NodeRecord) -> None:
         """Go on with a node whose laptop is back, unless the lecturer has ended it."""
         run = self._run
         if node.state != "dead":  # the laptop has noticed the gap first
-            self._suspend(node)
+            self._mark_absent(node, "away")
         state = node.away_state
         if not state:
             self._command("halt", node.name)
@@ -244,14 +272,31 @@ class Seating:
                 former_name = self._vacate(node, _REPLACED)
             else:
                 self._give_back(news.replaces)
+        is_running = node.state != "dead"
         if node.state == "alive":
             run.stop(node)
         elif node.state == "paused":
             run.kill(node)
+        if is_running and node.index not in self._handovers:
+            handover = self._command("read_handover", node.name, node.disk)
+            self._handovers[node.index] = handover
         if is_new:
             self.former_names[name] = former_name
             run.rename(node, name)
+        self._hand_over(node)
         self._restart(node)
+
+    def _hand_over(self, node: NodeRecord) -> None:
+        """Give a student's next node what the room's class had stored at her seat."""
+        handover = self._handovers.setdefault(node.index, None)
+        if handover is None:
+            return
+        try:
+            data = dump_exactly(tuple(handover), MAX_HANDOVER_BYTES)
+        except NotSerializable as error:
+            _log.warning("%s does not get what her seat stored: %s", node.name, error)
+        else:
+            self._command("hand_over", node.name, data)
 
     def _seat_for(self, news: Arrived) -> NodeRecord | None:
         """Return the node for a new name, if possible a live one; else refuse her."""
@@ -277,7 +322,7 @@ class Seating:
         """Dismiss a student, and start the room's own class at her seat."""
         node = self._run.by_name[name]
         self._run.rename(node, self._vacate(node, reason))
-        self._restart(node)
+        self._restart(node, self._handovers.pop(node.index, None))
 
     def _vacate(self, node: NodeRecord, reason: str) -> str:
         """Dismiss a node's student and kill it; return the name that it had before."""
@@ -287,11 +332,13 @@ class Seating:
             self._run.kill(node, "removed")
         return former_name
 
-    def _restart(self, node: NodeRecord) -> None:
+    def _restart(self, node: NodeRecord, handover: Handover | None = None) -> None:
         run = self._run
         run.set_joined(node, False)
         self.publish()
         run.restart(node, keep_state=False)
+        if handover is not None:
+            run.hosts.request(HOST, "apply", node.name, take_over, (handover,))
         self._joining = run.begin_join(node, run.rng)
 
     def _call(self, news: Requested) -> None:
@@ -333,7 +380,16 @@ def _start_thread(work: Callable[[], None]) -> None:
     threading.Thread(target=work, name="p2pkit-room", daemon=True).start()
 
 
-def _list_latest(names: list[str]) -> str:
-    latest = ", ".join(reversed(names[-MAX_LISTED:])) or "none yet"
-    earlier = len(names) - MAX_LISTED
-    return f"{latest} and {earlier} more" if earlier > 0 else latest
+def _list_latest(nodes: list[NodeRecord]) -> str:
+    text = ", ".join(map(_marked_name, reversed(nodes[-MAX_LISTED:]))) or "none yet"
+    if earlier := nodes[:-MAX_LISTED]:
+        text += f" and {len(earlier)} more"
+    if down := sum(node.state == "dead" for node in earlier):
+        text += f" ({down} down)"
+    return text
+
+
+def _marked_name(node: NodeRecord) -> str:
+    if node.state == "alive":
+        return node.name
+    return f"{node.name} ({node.absence or node.state})"

@@ -23,6 +23,7 @@ from p2pkit.cluster.backends.population import Population
 from p2pkit.cluster.control.calls import READ_ONLY_METHODS
 from p2pkit.cluster.room import admission, frames, tls
 from p2pkit.cluster.room.connection import Connection, GuestSilent, LimitExceeded
+from p2pkit.cluster.room.handover import Handover, handover_of
 from p2pkit.cluster.room.news import Arrived, Back, Left, News, Requested, Resigned
 from p2pkit.cluster.room.seat import seat_class
 from p2pkit.cluster.room.student import Student
@@ -109,6 +110,14 @@ class RoomServer:
             self._population.proxies[name] = kind
         return student is not None
 
+    def read_handover(self, name: str, saved: bytes | None) -> Handover | None:
+        """Return what a free seat had stored when it ended."""
+        return handover_of(self._population.nodes[name].protocol, saved)
+
+    def hand_over(self, name: str, data: bytes) -> None:
+        """Have a student's next node begin with this serialized `Handover`."""
+        self._students[name.casefold()].handover = data
+
     def release(
         self, name: str, reason: str, former_name: str = "", is_expected: bool = False
     ) -> None:
@@ -161,14 +170,16 @@ class RoomServer:
         asyncio.get_running_loop().call_later(wait_s, refreshed.finish, None)
         return refreshed
 
-    def is_connected(self, name: str) -> bool:
-        """Return whether a student's laptop is connected."""
-        return self._students[name.casefold()].connection.is_open
+    def absence(self, name: str) -> str:
+        """Return why a student's laptop is not connected; empty if it is."""
+        connection = self._students[name.casefold()].connection
+        return "" if connection.is_open else connection.absence
 
-    def is_vacant(self, name: str) -> bool:
-        """Return whether a student's node runs without a laptop behind it."""
+    def why_vacant(self, name: str) -> str:
+        """Return why a student's node runs without a laptop behind it, if it does."""
         seat = self._students[name.casefold()].seat
-        return seat is not None and seat._is_vacant
+        is_vacant = seat is not None and seat._is_vacant
+        return str(seat._connection.absence) if is_vacant else ""
 
     def abandon(self, news: Left) -> None:
         """Forget a student who has left before she got a seat, unless she is back."""
@@ -313,9 +324,10 @@ class RoomServer:
             else:
                 connection.suspend("the connection has timed out")
         except P2PError as error:
-            connection.dismiss(str(error))
+            connection.dismiss(str(error), absence="dropped")
         except Exception as error:  # noqa: BLE001  # a guest's data ends only her seat
-            connection.dismiss(f"the room cannot read your laptop's data: {error}")
+            reason = f"the room cannot read your laptop's data: {error}"
+            connection.dismiss(reason, absence="dropped")
         finally:
             del self._readers[connection]
             self._requests.pop(connection.number, None)
@@ -323,11 +335,16 @@ class RoomServer:
             self._post(Left(student.name, connection.number))
 
     def _dismiss(
-        self, connection: Connection, reason: str, *, is_expected: bool = False
+        self,
+        connection: Connection,
+        reason: str,
+        *,
+        is_expected: bool = False,
+        absence: str = "away",
     ) -> None:
         """Dismiss a guest from outside of the task that reads her connection."""
         if connection.is_open:
-            connection.dismiss(reason, is_expected=is_expected)
+            connection.dismiss(reason, is_expected=is_expected, absence=absence)
             self._readers[connection].reschedule(0)
 
     def _suspend(self, connection: Connection, reason: str) -> None:
@@ -489,16 +506,22 @@ class RoomServer:
             for student in self._students.values():
                 if student.connection.is_open:
                     self._beat(student)
-                elif self.is_vacant(student.name):  # as after a restart by churn
+                elif self.why_vacant(student.name):  # as after a restart by churn
                     self._post(Left(student.name, student.connection.number))
 
     def _beat(self, student: Student) -> None:
+        connection = student.connection
         try:
-            student.connection.beat()
+            connection.beat()
+        except GuestSilent as error:
+            if connection.is_busy:
+                self._dismiss(connection, str(error), absence="stuck")
+            elif student.hello.session:
+                self._suspend(connection, str(error))
+            else:
+                self._dismiss(connection, str(error))
         except LimitExceeded as error:
-            may_return = isinstance(error, GuestSilent) and student.hello.session
-            end = self._suspend if may_return else self._dismiss
-            end(student.connection, str(error))
+            self._dismiss(connection, str(error), absence="dropped")
 
 
 def _roster_input(nodes: dict[int, tuple[str, Contact]]) -> frames.Input:

@@ -46,6 +46,7 @@ class Student:
     seat: Any = None  # her latest `Seat`, if any
     life: int = 0  # see `frames.Start`
     is_resuming: bool = False  # her next seat continues the present life
+    handover: bytes = b""  # for her next node; see ``handover.py``
     # Of calls and causes, which her node may still name after a gap
     numbers: Iterator[int] = field(default_factory=partial(count, 1))
 

@@ -24,6 +24,7 @@ from p2pkit.cluster.room import frames
 from p2pkit.cluster.room.activity import MessageLog, NodeReading
 from p2pkit.cluster.room.client import printable
 from p2pkit.cluster.room.driver import GuestDriver
+from p2pkit.cluster.room.handover import MAX_HANDOVER_BYTES, Handover, take_over
 from p2pkit.cluster.room.reporter import Reporter
 from p2pkit.cluster.room.values import (
     classes_of,
@@ -78,6 +79,7 @@ class Worker:
     `joined` with its bootstrap. `me` and `roster` are the latest from the room.
     `own_calls` has her calls that have not ended, by the number of their request.
     `is_away` is true from a gap in the network until her node goes on.
+    `is_halted` is true from when the lecturer ends her node until it restarts.
     `calls_in_gap` has the numbers of the calls that were under way when one began.
     """
 
@@ -96,10 +98,12 @@ class Worker:
         self.messages = MessageLog()
         self.is_alive = False
         self.is_away = False
+        self.is_halted = False
         self.calls_in_gap: set[int] = set()
         self._heard_s = time.monotonic()  # when the latest input came
         self._answered_s = self._heard_s  # infinite while her code handles an input
         self._life = 0  # see `frames.Start`
+        self._handover = bytearray()  # for the next node
         self._begun: set[int] = set()  # of `own_calls`
         self._grace: NodeTimer | None = None
         self._name = name
@@ -137,11 +141,15 @@ class Worker:
         reporter = self._reporter
         return reporter.latest() if reporter else None
 
+    @property
+    def is_stuck(self) -> bool:
+        """Whether her class has been handling the present input for `STUCK_S`."""
+        began_s = self._began_s
+        return began_s is not None and time.monotonic() > began_s + STUCK_S
+
     def bridge_gap(self) -> bool:
         """Keep the node for the next connection; return False if it cannot go on."""
-        began_s = self._began_s
-        is_stuck = began_s is not None and time.monotonic() > began_s + STUCK_S
-        if is_stuck or not self._life:
+        if self.is_stuck or not self._life:
             return False
         self._inputs.put(_Gap())
         return True
@@ -209,6 +217,8 @@ class Worker:
                 self._resume(frame, task.nodes)
             case frames.Start():
                 self._start(frame, task)
+            case frames.HandoverPart(data) if len(self._handover) < MAX_HANDOVER_BYTES:
+                self._handover += data
             case frames.Roster(nodes):
                 loaded = load_value(nodes, self._classes)
                 changes = convert(loaded, dict[int, tuple[str, Contact]])
@@ -223,6 +233,7 @@ class Worker:
             case frames.Heartbeat(wants_report=True) if self._reporter is not None:
                 self._reporter.hurry()
             case frames.Halt():
+                self.is_halted = True
                 self._halt()
                 _log.warning("the lecturer has crashed or restarted your node")
             case frames.Deliver() | frames.Fire() | frames.Call() | frames.Granted():
@@ -270,12 +281,25 @@ class Worker:
         population = Population(driver, kind, config, Plan(), copy=_copy)
         population.do_add([(self._name, self.me.address, None)])
         self._population = population
+        if self._handover:
+            self._take_over(population)
         protocol = population.nodes[self._name].protocol
         self._reporter = Reporter(protocol, start.nodes)
         self._life = start.life
         self.is_alive = True
+        self.is_halted = False
         with suppress(InvalidStateError):  # she has had an earlier node
             self.seated.set_result(None)
+
+    def _take_over(self, population: Population) -> None:
+        """Give the new node what its seat has stored; it also works without that."""
+        data = bytes(self._handover)
+        self._handover.clear()
+        try:
+            handover = Handover(*load_exactly(data, self._classes))
+            population.do_apply(self._name, take_over, (handover,))
+        except (NotSerializable, P2PError) as error:
+            _log.warning("your node lacks what its seat has stored: %s", error)
 
     def _run(self, frame: frames.Input) -> None:
         """Pass a message, a timer or a call to the node."""

@@ -8,6 +8,7 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from p2pkit.cluster.room.activity import MAX_MESSAGES, Activity
+from p2pkit.cluster.room.frames import CLOSED
 from p2pkit.cluster.room.guest import Guest
 from p2pkit.cluster.room.values import classes_of
 from p2pkit.view.guest import markup
@@ -20,6 +21,12 @@ UPDATE_S = 0.25
 MAX_PRINTED_LINES = 20
 """Maximum messages in the text form of a still."""
 
+_HALTED = (
+    "The lecturer has crashed or stopped your node. Wait until it is restarted, or run "
+    "your Guest cell again and then call watch again."
+)
+_TO_GO_ON = "To go on, join again if you have not yet, and then call watch again."
+
 
 class GuestSession(Broadcaster):
     """The content of a student's view; `start` keeps it current until `close`."""
@@ -30,6 +37,7 @@ class GuestSession(Broadcaster):
         self._protocol_class: Any = guest._protocol_class
         self._classes = classes_of(self._protocol_class)
         self._closed = threading.Event()
+        self._note = ""  # why the node is dead
         self._state: dict[str, str] = {}
         self._lines = deque[Line](maxlen=MAX_MESSAGES)
         self._parts: dict[str, str] = {}
@@ -61,7 +69,7 @@ class GuestSession(Broadcaster):
             if lines or self._parts != before:
                 self._send("update", lines)
             if activity.ending:
-                self._end(f"This node has ended: {activity.ending}")
+                self._end(self._note)
 
     def hello(self, *, live: bool = True) -> dict[str, Any]:
         """Return the message that gives a view everything so far."""
@@ -85,7 +93,8 @@ class GuestSession(Broadcaster):
         """Return the same as plain text, with only the latest messages."""
         with self._lock:
             latest = list(reversed(self._lines))[:MAX_PRINTED_LINES]
-            rows = [self._headline, f"neighbors: {', '.join(self._links or ())}"]
+            rows = [self._headline, self._note] if self._note else [self._headline]
+            rows.append(f"neighbors: {', '.join(self._links or ())}")
             rows += [f"{line.route}: {line.text}" for line in latest]
             rows += [f"{name} = {text}" for name, text in self._state.items()]
         return "\n".join(rows)
@@ -107,11 +116,12 @@ class GuestSession(Broadcaster):
         name = self._guest.name
         kind = self._protocol_class.__name__
         self._headline = f"{name}'s {kind} node is {activity.status}"
+        self._note = _note_on(activity)
         self._links = describer.neighbors()
         if (state := describer.state()) is not None:
             self._state = state
         self._parts = {
-            "title": markup.title(self._headline, ""),
+            "title": markup.title(self._headline, self._note),
             "neighbors": markup.neighbors(name, self._links, list(self._lines)),
             "state": markup.state(self._state),
         }
@@ -130,3 +140,12 @@ class GuestSession(Broadcaster):
     def _content(self, lines: list[Line]) -> dict[str, Any]:
         rows = [(line.number, line.kind, markup.message(line)) for line in lines]
         return {"parts": self._parts.copy(), "rows": rows, "limit": MAX_MESSAGES}
+
+
+def _note_on(activity: Activity) -> str:
+    """Return why a node is dead and what to do; empty if it is not."""
+    if activity.ending == CLOSED:
+        return f"This node has ended: {CLOSED}."
+    if activity.ending:
+        return f"This node has ended: {activity.ending.rstrip('.')}. {_TO_GO_ON}"
+    return _HALTED if activity.is_halted else ""

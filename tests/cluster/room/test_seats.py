@@ -237,7 +237,7 @@ def test_the_code_alone_cannot_take_a_seat(hall, laptop):
     laptop("another")
     with pytest.raises(ClusterError, match="the name Ada is taken"):
         hall.join("ADA")
-    with pytest.raises(ClusterError, match="laptop of Ada is not connected"):
+    with pytest.raises(ClusterError, match="Ada has left the room"):
         hall.room.restart("Ada")
 
     laptop("first")

@@ -63,6 +63,9 @@ export async function saveRecording(view) {
 // An element without the content of its canvases, in a copy of the view's root.
 async function toImage(root, element, width) {
   const copy = element.cloneNode(true), { height } = element.getBoundingClientRect();
+  // A room's code would admit whoever sees the picture.
+  const entry = copy.querySelector('[data-label="Room"] > span');
+  if (entry) entry.textContent = entry.textContent.replace(/, code .*/, ", code hidden");
   const computed = getComputedStyle(element);
   Object.assign(copy.style, { width: computed.width, height: computed.height });
   const wrapper = root.cloneNode(false);
