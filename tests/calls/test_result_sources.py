@@ -4,6 +4,7 @@ from collections import Counter
 
 import pytest
 
+from p2pkit import textbook
 from p2pkit.core import MsgpackCodec
 from tests.calls.searches import (
     KINDS,
@@ -193,6 +194,25 @@ def test_a_result_is_followed_only_if_the_relay_kept_it(kind, holders, finders):
         cluster[0].search()
 
         assert final_report(cluster).summary.finders == finders
+
+
+@pytest.mark.parametrize("forged", [b"", b"song"])
+def test_a_value_is_credited_only_to_nodes_that_returned_it(forged):
+    class Gathering(textbook.Kademlia):
+        async def get(self, key):
+            request = textbook.kademlia.FindValue(key)
+            calls = [self.ask(peer, request) for peer in self._contacts()]
+            return min([answer.value for answer in await self.gather(calls)], key=len)
+
+        def plant(self, value: bytes):
+            self.values[5] = value
+
+    with watched(Gathering, 4) as cluster:
+        for node in cluster:
+            node.plant(forged if node.name == "n02" else b"a song")
+
+        assert cluster[0].get(5) == forged
+        assert final_report(cluster).summary.finders == ["n02"]
 
 
 class Counting(Newer):

@@ -11,6 +11,15 @@ pytestmark = [pytest.mark.sockets, pytest.mark.slow]
 
 MARKUP = "<img src=x onerror=document.title=1> Prüfung"
 
+KEEP_DRAWN_MARKUP = """() => {
+  globalThis.drawnMarkup = "";
+  const { prototype } = CanvasRenderingContext2D, { drawImage } = prototype;
+  prototype.drawImage = function (image, ...place) {
+    globalThis.drawnMarkup += decodeURIComponent(image.src ?? "");
+    drawImage.call(this, image, ...place);
+  };
+}"""
+
 
 class Tell(Message, frozen=True):
     body: bytes
@@ -171,3 +180,19 @@ def test_a_recording_of_the_room_lacks_its_code(room, guests, tmp_path, where):
 
     assert f"{room.address}, code hidden" in page
     assert room.code not in page
+
+
+@pytest.mark.browser
+def test_a_picture_of_the_room_lacks_its_code(room, visitor):
+    with watch(room, where="browser", show=False) as view:
+        tab = visitor.open(view.url).tab
+        visitor.wait_for('[data-label="Room"]', room.code)
+        tab.evaluate(KEEP_DRAWN_MARKUP)
+
+        with tab.expect_download():
+            visitor.click("Save picture")
+
+        drawn = tab.evaluate("drawnMarkup")
+        assert f"{room.address}, code hidden" in drawn
+        assert room.code not in drawn
+        visitor.wait_for('[data-label="Room"]', room.code)

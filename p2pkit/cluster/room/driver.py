@@ -29,7 +29,9 @@ from p2pkit.core import (
 from p2pkit.core._attributes import note_initial_attributes
 from p2pkit.core._proxies.effects import Emitted, Sent, TimerCanceled, TimerSet
 from p2pkit.core._proxies.values import NotSerializable
+from p2pkit.core._user_code import is_user_file
 from p2pkit.core.driver import VIA_TIMER, NodeTimer
+from p2pkit.core.error_reports import running_line
 from p2pkit.core.value_text import is_address
 
 MAX_IMMEDIATE_TIMERS = 100
@@ -186,6 +188,16 @@ class GuestDriver:
         self._outputs = self._output_bytes = 0
         self._is_rejected = False
         return answer
+
+    def waiting_line(self, verb: str) -> str:
+        """Return where her code of the latest call of a method waits, in any thread."""
+        running = [task for tasks in self._node._tasks for task in list(tasks.running)]
+        for task in reversed(running):
+            frame = task.coroutine.cr_frame
+            is_call = task.is_public and task.verb == verb
+            if is_call and frame and is_user_file(frame.f_code.co_filename):
+                return running_line(frame)
+        return ""
 
     # Effects.
 

@@ -216,6 +216,8 @@ class Guest(Closing):
                 ": the connection to the room is away. Your node keeps its state and "
                 "reconnects by itself, so try again later"
             )
+        elif where := self._worker.waiting_line(call.verb):
+            reason += f"; it waits {where}"
         raise RequestTimeout(reason)
 
     def _warn_of_gap(self, call: OwnCall) -> None:

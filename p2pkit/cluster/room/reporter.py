@@ -87,9 +87,11 @@ class Reporter:
         except Exception as error:  # noqa: BLE001  # her node works without its picture
             if part not in self._warned:
                 self._warned.add(part)
+                failure = Crashed.of(error)
                 logging.getLogger("p2pkit").warning(
-                    "the room cannot show the %s of your node: %s",
+                    "the room cannot show the %s of your node: %s%s",
                     _PART_NAMES[part],
-                    Crashed.of(error).error,
+                    failure.error,
+                    failure.where and f", {failure.where}",
                 )
             return b""

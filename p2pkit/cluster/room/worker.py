@@ -154,6 +154,10 @@ class Worker:
         self._inputs.put(_Gap())
         return True
 
+    def waiting_line(self, verb: str) -> str:
+        """Return where her code of a call waits, if it does."""
+        return self._driver.waiting_line(verb) if self.is_alive else ""
+
     def withdraw(self, request: int) -> None:
         """Forget a call of hers, unless it has begun."""
         if request not in self._begun:

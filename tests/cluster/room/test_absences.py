@@ -4,7 +4,7 @@ import pytest
 
 from p2pkit import watch
 from p2pkit.cluster.room import frames
-from p2pkit.core import ClusterError
+from p2pkit.core import ClusterError, RequestTimeout
 from tests.cluster.room.hall import hall_of
 from tests.cluster.room.test_seats import Writer
 
@@ -20,6 +20,14 @@ class Loops(Writer):
     def read(self):
         while True:
             pass
+
+
+class Waits(Writer):
+    async def read(self):
+        await self.sleep(3600)
+
+    def inspect(self):
+        return {"size": len(self.inbx)}
 
 
 @pytest.fixture
@@ -45,6 +53,14 @@ def test_a_faulty_class_is_not_blamed_on_the_network(hall, kind, word):
         hall.room["Zoe"].read()
     with pytest.raises(ClusterError, match=f"{word}.* Let her join again"):
         hall.room.restart("Zoe")
+
+
+def test_an_endless_call_and_a_faulty_inspect_name_her_line(hall, caplog):
+    zoe = hall.join("Zoe", Waits)
+
+    assert "'inbx', in inspect at line" in caplog.text
+    with pytest.raises(RequestTimeout, match=r"it waits in read at .*sleep\(3600\)"):
+        zoe.read(timeout_s=2)
 
 
 def test_the_list_of_students_says_who_is_down_and_why(hall):
