@@ -1,11 +1,11 @@
-"""Warnings about mistakes in a user's class that would raise no error."""
+"""Warnings about mistakes in a user's class that raise no error at their own line."""
 
 import dis
 import logging
 import warnings
 from collections.abc import Iterator
 from functools import lru_cache
-from inspect import iscoroutinefunction
+from inspect import getattr_static, iscoroutinefunction, signature
 from itertools import pairwise
 from time import sleep
 from types import CodeType, FunctionType, ModuleType
@@ -18,9 +18,25 @@ from p2pkit.core.task_methods import nested_code, own_functions
 
 
 def warn_of_mistakes(kind: type, *, is_virtual: bool) -> None:
-    """Warn of ``time.sleep``, and of replies that are created but not returned."""
+    """Warn of ``time.sleep``, unreturned replies, and a `receive` that cannot work."""
     _warn_of_sleep(kind, is_virtual=is_virtual)
     for reason in _unreturned_replies(kind):
+        _log_once(kind, reason)
+    _warn_of_receive(kind)
+
+
+def _warn_of_receive(kind: type) -> None:
+    """Warn if `receive` cannot take a sender and a message."""
+    receive = getattr_static(kind, "receive", None)
+    if not isinstance(receive, FunctionType):
+        return
+    try:
+        signature(receive, follow_wrapped=False).bind("self", "sender", "message")
+    except TypeError:
+        reason = (
+            f"{receive.__qualname__} in line {receive.__code__.co_firstlineno} has the "
+            f"parameters {signature(receive)}: write def receive(self, sender, message)"
+        )
         _log_once(kind, reason)
 
 

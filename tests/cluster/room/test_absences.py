@@ -63,6 +63,19 @@ def test_an_endless_call_and_a_faulty_inspect_name_her_line(hall, caplog):
         zoe.read(timeout_s=2)
 
 
+def test_a_receive_with_wrong_parameters_is_named_before_any_message(hall, caplog):
+    class Deaf(Writer):
+        def receive(self, message):
+            pass
+
+    hall.join("Ada")
+    assert not caplog.text
+    hall.join("Zoe", Deaf)
+
+    line = Deaf.receive.__code__.co_firstlineno
+    assert f"receive in line {line} has the parameters (self, message)" in caplog.text
+
+
 def test_the_list_of_students_says_who_is_down_and_why(hall):
     hall.allow_quick_returns()
     ada, *_ = hall.fill(Writer, Writer)
