@@ -4,11 +4,24 @@ import pytest
 
 from p2pkit import watch
 from p2pkit.cluster.room import frames
-from p2pkit.core import ClusterError, RequestTimeout
+from p2pkit.core import ClusterError, Message, MsgpackCodec, Protocol, RequestTimeout
 from tests.cluster.room.hall import hall_of
-from tests.cluster.room.test_seats import Writer
 
 pytestmark = [pytest.mark.sockets, pytest.mark.slow]
+
+
+class Note(Message, frozen=True):
+    pass
+
+
+class Writer(Protocol):
+    codec = MsgpackCodec(Note)
+
+    def read(self):
+        return []
+
+    def receive(self, sender, message):
+        pass
 
 
 class Raises(Writer):
