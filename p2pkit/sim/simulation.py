@@ -12,13 +12,13 @@ from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from heapq import heapify, heappop, heappush
 from math import inf
+from numbers import Real
 from typing import Any, TypeVar
 from zlib import crc32
 
 from p2pkit.core import (
     Address,
     Contact,
-    Dropped,
     Event,
     FrameTooLarge,
     LocalProtocolError,
@@ -49,6 +49,7 @@ from p2pkit.core.driver import (
     framing_of,
     infrequent_gc,
 )
+from p2pkit.core.errors import brief
 from p2pkit.core.hashing import stable_hash
 from p2pkit.faults import Constant, Link, Packet, Plan, flip_one_bit
 from p2pkit.faults.model import DISCARDED
@@ -493,9 +494,6 @@ class Scheduler:
         node = self.listeners.get(sender)
         if node is None:
             return
-        if not issubclass(type(to), tuple):  # on sockets, `send` raises
-            what = f"a message to a peer of type {type(to).__name__}"
-            node.emit(Dropped(what, USE_ADDRESS))
         node.report_lost(to, data, "no listener")
 
 
@@ -652,6 +650,8 @@ class SimContext:
             to = to.address
         data = self._encode(message)
         scheduler = self._scheduler
+        if type(to) is not tuple or len(to) != 2 or type(to[1]) is not int:
+            self._require_address(to)
         tally = self._sent[type(message)]
         tally.messages += 1
         tally.payload_bytes += len(data)
@@ -673,6 +673,13 @@ class SimContext:
             self._node.send_with_faults(to, data)
         else:
             scheduler.deliver_at(scheduler.now_s + delay_s, to, self._address, data)
+
+    def _require_address(self, to: object) -> None:
+        """Raise as a socket does; a confined node loses such a message instead."""
+        is_address = isinstance(to, tuple) and len(to) == 2 and isinstance(to[1], Real)
+        if not is_address and self._scheduler.confined is None:
+            reason = f"{brief(to)} is not an address: {USE_ADDRESS}"
+            raise TypeError(reason)
 
     def after(self, delay_s: float, call: Callable[[], None]) -> NodeTimer:
         scheduler = self._scheduler

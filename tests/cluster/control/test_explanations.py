@@ -217,15 +217,10 @@ def test_a_peer_that_is_no_address_is_named_on_sockets():
         cluster[0].send(1)
 
 
-def test_a_peer_that_is_no_address_is_logged_in_virtual_time():
-    @log_as_error()
-    def send_to_an_index():
-        with started() as cluster:
-            cluster[0].send(1)
-            cluster.advance(1)
-
-    with pytest.raises(AssertionError, match="a message to a peer of type int"):
-        send_to_an_index()
+@pytest.mark.parametrize("peer", [1, "n01", (), (("a", 1), ("b", 2)), [("a", 1)]])
+def test_a_peer_that_is_no_address_is_named_in_virtual_time(peer):
+    with started() as cluster, pytest.raises(ClusterError, match="not an addr"):
+        cluster[0].send(peer)
 
 
 @pytest.mark.parametrize(
