@@ -4,7 +4,7 @@ The scenario calls the method greet at node n00 of eight. The view draws a node'
 attributes: a short text as its color, a number as its badge, an address as an arrow.
 """
 
-from p2pkit.core import Address, Message, MsgpackCodec, Protocol
+from p2pkit.core import Address, Context, Message, MsgpackCodec, Protocol, Settings
 
 
 class Hello(Message, frozen=True):
@@ -18,7 +18,10 @@ class Greeter(Protocol):
 
     codec = MsgpackCodec(Hello)
     topology = "ring"  # who is in `self.contacts`: here, the two neighbors
-    heard = ""
+
+    def __init__(self, ctx: Context, config: Settings) -> None:
+        super().__init__(ctx, config)
+        self.heard = ""
 
     def greet(self, text: str) -> None:
         """Send a text to every contact."""

@@ -2,16 +2,19 @@
 
 The page sends ``run`` (`choice`, `source`, `seed`, and optionally `scenario`), ``view``
 (a `message` of the live view) and ``tick``. A run is answered by ``status`` as it
-progresses, ``code`` (the operation, or what an edit changed), ``verdict`` and
-``overlay`` (a new live view). ``view``, ``print`` and ``error`` (`text`, `line`, and
-whether that is `in_scenario`) may come at any time, and ``done`` ends every answer.
+progresses, ``scenario`` (the `text` that runs, unless the visitor has written it),
+``code`` (the operation, or what an edit changed), ``verdict`` and ``overlay`` (a new
+live view). ``view``, ``print`` and ``error`` (`text`, `line`, and whether that is
+`in_scenario`) may come at any time, and ``done`` ends every answer.
 ``prepare`` (`choice`, `seed`) runs only the original, which later runs then reuse.
 """
 
+import ast
 import io
 import json
 import random
 import sys
+import time
 import warnings
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
@@ -32,13 +35,14 @@ from p2pkit.core import Crashed, Record
 from p2pkit.core.context import public_methods
 from p2pkit.core.errors import CrashWarning
 from p2pkit.core.guide import Guide
-from p2pkit.protocols.registry import describe, listing_of, require_protocol
+from p2pkit.protocols.registry import describe, listing_of
 from p2pkit.scenes.examples import play
 from p2pkit.scenes.scenario import ScenarioRun, scenario_of
 from p2pkit.view.code.clusters import simulation_of
 from p2pkit.view.code.comparison import (
     LIMITS,
     PHASE_CLAIMS,
+    Finding,
     ScenarioExperiment,
     Side,
 )
@@ -55,6 +59,9 @@ MAX_PRINTED_CHARS = 20_000
 
 STEPS_PER_STATUS = 200
 """Steps of the nodes between two reports; the page stops a run that sends none."""
+
+MAX_IDLE_LOOP_S = 4.0
+"""Real seconds for which a scenario's loop may turn while no node does anything."""
 
 _KEEP_NAMES = (
     "The pictures and checks read the listing's attributes: keep their names and "
@@ -80,6 +87,7 @@ class Engine:
         self._output = _Output(lambda text: self._post("print", text=text))
         self._live: LiveRun | None = None
         self._steps = 0
+        self._idle_since_s: float | None = None  # the first turn since the last step
 
     def handle(self, text: str) -> None:
         """Handle one message; an error in the visitor's code is sent, not raised."""
@@ -104,7 +112,10 @@ class Engine:
                     self._report(self._live.take_crashes())
         except BaseException as error:  # noqa: BLE001  # also `Runaway` and `exit()`
             reason, line = visitor.explain(error)
-            self._post_error(reason, line, visitor.scenario_line_of(error))
+            scenario_line = visitor.scenario_line_of(error)
+            if line is None and scenario_line is None:
+                line = visitor.definition_line(reason)
+            self._post_error(reason, line, scenario_line)
             self.close()
         finally:
             sys.setrecursionlimit(recursion_limit)
@@ -137,18 +148,20 @@ class Engine:
         self.close()
         self._output.renew()
         self._steps = 0
+        self._idle_since_s = None
         random.seed(seed)  # for code that does not use its node's generator
         is_edited = source != choice.source
         self._post("status", text="Running the scenario")
         kind = visitor.load_class(source) if is_edited else choice.kind
-        require_protocol(kind, kind.__name__)
         if scenario is None or scenario == choice.scenario:
             scenario = scenario_of(
                 choice.kind if _is_edit_of(choice.kind, kind) else kind
             )
+            self._post("scenario", text=scenario)
         names = [choice.kind.__name__]
         experiment = ScenarioExperiment(scenario, seed, aliases=names)
         experiment.on_step = self._count_step
+        experiment.on_turn = self._limit_idle_loop
         side = self._run_beside(choice.kind, kind, experiment)
         self._post("verdict", **_verdict(side))
         for reason, count in _rejected_messages(side).items():
@@ -195,8 +208,20 @@ class Engine:
 
     def _count_step(self) -> None:
         self._steps += 1
+        self._idle_since_s = None
         if self._steps % STEPS_PER_STATUS == 0:
             self._post("status", text=f"Running: {self._steps:,} steps")
+
+    def _limit_idle_loop(self) -> None:
+        now_s = time.monotonic()
+        if self._idle_since_s is None:
+            self._idle_since_s = now_s
+        elif now_s - self._idle_since_s > MAX_IDLE_LOOP_S:
+            reason = (
+                f"this loop seems to run forever: for {MAX_IDLE_LOOP_S:g} s, no node "
+                "has handled a call, a message or a timer"
+            )
+            raise visitor.EndlessLoop(reason)
 
     def _report_failure(self, side: Side) -> bool:
         """Send the error of a run; return whether a live view would be pointless."""
@@ -204,16 +229,24 @@ class Engine:
         last = side.findings.get("the run", joining)
         # A live view would join again, with no limit on its messages.
         is_joining_stopped = _INPUT_LIMIT in joining.text
+        statement = side.failed_statement
         if last.ok and not is_joining_stopped:
             self._report(side.crashes)
-            if side.failed_line and not side.crashes:
-                line, text = side.failed_line
-                self._post_error(f"The scenario {text}", visitor.line_in(text), line)
-            return side.failed_line is not None
+            if statement and side.error and not side.crashes:
+                self._post_error(*visitor.explain(side.error), statement.lineno)
+            return statement is not None
         reason = joining.text if is_joining_stopped else last.text
+        line = visitor.line_in(reason)
+        scenario_line = None
         if reason.endswith(_INPUT_LIMIT):
             reason = f"The run was {reason}. {_STORM_ADVICE}"
-        self._post_error(reason, visitor.line_in(reason))
+            if isinstance(statement, ast.While):
+                scenario_line = statement.lineno
+        elif side.error is not None:
+            _, raised_at = visitor.explain(side.error)
+            line = line or raised_at or visitor.definition_line(reason)
+            scenario_line = visitor.scenario_line_of(side.error)
+        self._post_error(reason, line, scenario_line)
         return True
 
     def _report(self, crashes: Sequence[Record]) -> None:
@@ -224,7 +257,7 @@ class Engine:
             is_in_description = "textbook" in event.traceback or "description" in text
             if line is None and is_in_description:
                 text = f"{text}. {_KEEP_NAMES}"
-            self._post_error(text, line)
+            self._post_error(text, line or visitor.definition_line(text))
 
 
 def _run_original(kind: type[Any], experiment: ScenarioExperiment) -> tuple[Side, str]:
@@ -265,9 +298,15 @@ def _rejected_messages(side: Side) -> Counter[str]:
     return rejected
 
 
+def _claim_of(subject: str, finding: Finding) -> str:
+    if finding.is_error:
+        return f"the line “{subject}” raises no error"
+    return PHASE_CLAIMS.get(subject, subject)
+
+
 def _verdict(side: Side) -> Message:
     checks = [
-        {"claim": PHASE_CLAIMS.get(subject, subject), "ok": one.ok, "text": one.text}
+        {"claim": _claim_of(subject, one), "ok": one.ok, "text": one.text}
         for subject, one in side.findings.items()
         if one.ok is False or (one.ok and subject not in PHASE_CLAIMS)
     ]

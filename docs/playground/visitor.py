@@ -51,6 +51,10 @@ _LINE_IN_TEXT = re.compile(
 """A line in a traceback, in a crash's sentence, and in the message of `Runaway`."""
 
 
+class EndlessLoop(BaseException):  # unlike `Runaway`, it ends the whole comparison
+    """A loop of the scenario makes no progress."""
+
+
 def load_class(source: str) -> type[Any]:
     """Run a source in a new module, and return the last protocol that it defines."""
     lines = [f"{one}\n" for one in re.split(r"\r\n|\r|\n", source)]
@@ -76,7 +80,14 @@ def load_class(source: str) -> type[Any]:
             "p2pkit.core.Protocol"
         )
         raise LocalProtocolError(reason)
-    return protocols[-1]
+    kind = protocols[-1]
+    if not hasattr(kind, "codec"):
+        reason = (
+            f"{kind.__name__} has no codec: list its messages in the class, as in "
+            "codec = MsgpackCodec(Hello)"
+        )
+        raise LocalProtocolError(reason)
+    return kind
 
 
 def _refuse_patches(tree: ast.Module) -> None:
@@ -161,7 +172,7 @@ def explain(error: BaseException) -> tuple[str, int | None]:
     name = type(error).__name__
     if isinstance(error, SyntaxError) and error.filename in (FILE, scenario.FILE):
         return f"{name}: {error.msg}", error.lineno if error.filename == FILE else None
-    is_ours = isinstance(error, (P2PError, Runaway))
+    is_ours = isinstance(error, (P2PError, Runaway, EndlessLoop))
     text = str(error) if is_ours else f"{name}: {message_of(error)}"
     if isinstance(error, ModuleNotFoundError) and error.name:  # p2pkit imports it
         text = _NO_MODULE.format(error.name)
@@ -172,6 +183,30 @@ def line_in(text: str) -> int | None:
     """Return the last line of the visitor's source that a text names."""
     found = _LINE_IN_TEXT.findall(text)
     return int("".join(found[-1])) if found else None
+
+
+def definition_line(text: str) -> int | None:
+    """Return the line of the class, method or topology that an error's text names.
+
+    A wrong definition fails in the code that uses it, so no traceback has its line.
+    """
+    try:
+        tree = ast.parse("".join(linecache.getlines(FILE)))
+    except (SyntaxError, ValueError):
+        return None
+    classes = [node for node in tree.body if isinstance(node, ast.ClassDef)]
+    for kind in reversed(classes):
+        for member in kind.body:
+            match member:
+                case ast.FunctionDef(name) | ast.AsyncFunctionDef(name):
+                    if re.search(rf"\b{kind.name}\.{name}\b", text):
+                        return member.lineno
+                case ast.Assign([ast.Name("topology")], value):
+                    if f"topology {ast.unparse(value)}" in text:
+                        return member.lineno
+        if text.startswith(f"{kind.name} "):
+            return kind.lineno
+    return None
 
 
 def scenario_line_of(error: BaseException) -> int | None:

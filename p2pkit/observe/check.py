@@ -139,7 +139,9 @@ def k_closest(
         if got == want:
             exact += 1
         elif not evidence:
-            detail, evidence = _counterexample(node.name, key, got, want, error)
+            detail, evidence = _counterexample(
+                snapshot, node.name, key, got, want, error
+            )
     expected = f"exact {size} closest alive nodes" if size > 1 else "closest alive node"
     verdict = Verdict(
         f"lookups return the {expected}", exact, len(chosen), detail, evidence
@@ -388,14 +390,20 @@ def _ids_in(result: Any) -> list[int] | None:
 
 
 def _counterexample(
-    name: str, key: int, got: list[int], want: list[int], error: P2PError | None
+    snapshot: Snapshot,
+    name: str,
+    key: int,
+    got: list[int],
+    want: list[int],
+    error: P2PError | None,
 ) -> tuple[str, dict[str, Any]]:
     missing = [node_id for node_id in want if node_id not in got]
     message = f"{name}, asked for {id_text(key)}, "
     if error is not None:
         message += f"failed: {error}"
     elif missing:
-        lost = ", ".join(id_text(node_id) for node_id in missing)
+        names = {node.id: node.name for node in snapshot.alive}
+        lost = ", ".join(names[node_id] for node_id in missing)
         message += f"returned {len(got)} node{'s' * (len(got) != 1)} and not {lost}."
     elif sorted(got) == sorted(want):
         message += "returned the right nodes in a wrong order."

@@ -7,7 +7,7 @@ A scenario is text, so that a reader sees what was run and can edit it. It finds
 from __future__ import annotations
 
 import ast
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Any, Self
 
@@ -19,6 +19,8 @@ from p2pkit.scenes.actions import REQUIRED, actions_of
 from p2pkit.scenes.director import director
 
 FILE = "<scenario>"
+
+_TURN = "_on_turn"
 
 NODES = 8
 """The size of the cluster, for a class that is no listing."""
@@ -107,7 +109,8 @@ class ScenarioRun:
     """Runs a scenario on one class, a statement at a time; the caller closes `cluster`.
 
     The class also goes by the `aliases`, such as the name of its original. A scene's
-    options do not override the `edited_settings`.
+    options do not override the `edited_settings`. Each turn of a ``while`` loop in the
+    scenario calls `on_turn`, which may raise to end it.
     """
 
     def __init__(
@@ -120,6 +123,7 @@ class ScenarioRun:
     ) -> None:
         self.statements = _statements(text)
         self.cluster: _ForgivingCluster | None = None
+        self.on_turn: Callable[[], object] = lambda: None
         self._text = text
         self._kind = kind
         names = [kind.__name__, *aliases]
@@ -132,6 +136,7 @@ class ScenarioRun:
             "SCENE_OPTIONS": _scene_options(kind, edited_settings),
             "director": director,
             "topologies": topologies,
+            _TURN: lambda: self.on_turn(),  # it may be replaced
         }
 
     def _start(self, kind: type[Any], *args: Any, **options: Any) -> Cluster:
@@ -160,7 +165,7 @@ class ScenarioRun:
         return self.cluster
 
     def execute(self, statement: ast.stmt) -> Any:
-        """Run a statement; return the value of an expression or of an assertion."""
+        """Run a statement; return the value that it computes, asserts or names."""
         self._globals |= self._fixed  # an import must not bring the original back
         if self.cluster is not None:  # or the wall clock would decide what is followed
             self.cluster.run.watching.operations.loops.reset()
@@ -168,6 +173,9 @@ class ScenarioRun:
             case ast.Expr(value) | ast.Assert(value):
                 return eval(compile(ast.Expression(value), FILE, "eval"), self._globals)
         exec(compile(ast.Module([statement], []), FILE, "exec"), self._globals)
+        match statement:
+            case ast.Assign([ast.Name(name)], ast.Call()):
+                return self._globals[name]
         return None
 
     def text_of(self, statement: ast.stmt) -> str:
@@ -182,7 +190,7 @@ class ScenarioRun:
 def _statements(text: str) -> list[ast.stmt]:
     """Parse a text; ``with Cluster(...)`` becomes an assignment, and stays open."""
     statements: list[ast.stmt] = []
-    for statement in ast.parse(text, FILE).body:
+    for statement in _with_turns(ast.parse(text, FILE)).body:
         match statement:
             case ast.With(
                 [
@@ -196,6 +204,15 @@ def _statements(text: str) -> list[ast.stmt]:
             case _:
                 statements.append(statement)
     return statements
+
+
+def _with_turns(tree: ast.Module) -> ast.Module:
+    """Begin each ``while`` loop's body with a call of `on_turn`, on its first line."""
+    for node in ast.walk(tree):
+        if isinstance(node, ast.While):
+            turn = ast.Expr(ast.Call(ast.Name(_TURN, ast.Load()), [], []))
+            node.body.insert(0, ast.copy_location(turn, node))
+    return ast.fix_missing_locations(tree)
 
 
 def _scene_options(kind: type[Any], left_out: Sequence[str]) -> Mapping[str, Any]:

@@ -650,7 +650,7 @@ class SimContext:
             to = to.address
         data = self._encode(message)
         scheduler = self._scheduler
-        if type(to) is not tuple or len(to) != 2 or type(to[1]) is not int:
+        if type(to) is not tuple or len(to) != 2 or type(to[1]) is not int:  # type: ignore[redundant-expr]
             self._require_address(to)
         tally = self._sent[type(message)]
         tally.messages += 1

@@ -239,6 +239,21 @@ def test_an_edited_scenario_is_run_and_its_error_is_marked_there(page):
     assert page.scenario == choice.scenario
 
 
+def test_the_scenario_box_shows_the_lines_that_run(page):
+    page.open("empty")
+
+    for method in "wave", "nod":
+        page.source = EMPTY.replace("greet", method)
+        assert page.run()
+        assert f"cluster[0].{method}(" in page.scenario
+        assert page.text("status") == "Finished."
+
+    page.scenario = page.scenario.replace("kill(4)", "kill(5)")
+    assert page.run()
+    assert "kill(5)" in page.scenario
+    page.tab.click("#restore")
+
+
 def test_before_run_python_gets_the_original_and_nothing_of_a_link(page):
     page.open("empty")
     page.source = "# from a link\n"
@@ -442,6 +457,30 @@ def test_lines_wrap_between_words(without_python, width):
     breaks = [line[at - 1 : at + 1] for line, columns in rows for at in columns]
     assert breaks
     assert [pair for pair in breaks if re.fullmatch(r"\w\w", pair)] == []
+
+
+def open_another_tab(page):
+    with page.tab.expect_popup() as opened:
+        page.tab.evaluate("open(location, '_blank', 'noopener')")
+    opened.value.locator("#edit-list button").first.wait_for()
+    return opened.value
+
+
+def test_a_tab_does_not_lose_the_edit_of_another(without_python):
+    page = without_python
+    page.open("empty")
+    other = open_another_tab(page)
+    page.source = "# the first\n"
+
+    other.fill("#seed", "1")
+    other.fill("#seed", str(CHOICES["empty"].seed))
+    assert open_another_tab(page).evaluate(f"{EDITOR}.getValue()") == "# the first\n"
+
+    other.evaluate(f"void {EDITOR}.setValue('# the second')")
+    later = open_another_tab(page)
+    assert later.evaluate(f"{EDITOR}.getValue()") == "# the second"
+    later.get_by_role("button", name="Show it").click()
+    assert later.evaluate(f"{EDITOR}.getValue()") == "# the first\n"
 
 
 def test_a_reload_keeps_the_edit_of_its_own_tab(without_python):

@@ -236,6 +236,83 @@ def test_an_error_names_its_line(page, place, code, text):
     assert source.splitlines()[error["line"] - 1].strip() == code
 
 
+SEND = "self.ctx.send(peer, Hello(text))"
+RECEIVE = "def receive(self, sender: Address, message: Hello)"
+
+
+@pytest.mark.parametrize(
+    ("place", "code", "text"),
+    [
+        (SEND, "self.ctx.send(peer, Hello(5))", "Hello.text is declared as str"),
+        (SEND, "self.ctx.send(Hello(text), peer)", "send(peer, message)"),
+        (SEND, "self.ctx.send(self.contacts, Hello(text))", "not an address"),
+        (RECEIVE, "def receive(self, message)", "takes 2 positional arguments"),
+        ('"ring"', '"rnig"', "there is no topology 'rnig'"),
+    ],
+)
+def test_a_mistake_in_the_class_is_not_blamed_on_the_scenario(page, place, code, text):
+    source = EMPTY.replace(place, code)
+
+    answer = page.run(source)
+
+    [error] = of(answer, "error")
+    assert text in error["text"]
+    assert not error["in_scenario"]
+    assert code in source.splitlines()[error["line"] - 1]
+    assert not of(answer, "verdict")[0]["ok"]
+
+
+def test_a_call_that_never_ends_names_the_line_where_it_waits(page):
+    loop = "while True: await self.sleep(10)"
+    source = EMPTY.replace("def greet", "async def greet").replace(SEND, loop)
+
+    [error] = of(page.run(source), "error")
+
+    assert source.splitlines()[error["line"] - 1].strip() == loop
+    assert "timeout_s" not in error["text"]
+
+
+@pytest.mark.parametrize("body", ["pass", "cluster.advance(1)"])
+def test_an_endless_loop_of_the_scenario_names_its_line(monkeypatch, body):
+    monkeypatch.setattr(engine, "MAX_IDLE_LOOP_S", 0.05)
+    scenario = f"{CHOICES['empty'].scenario}while True:\n    {body}\n"
+
+    [error] = of(engine.replies("empty", EMPTY, 7, scenario), "error")
+
+    assert error["in_scenario"]
+    assert scenario.splitlines()[error["line"] - 1] == "while True:"
+
+
+def test_a_loop_whose_nodes_work_may_take_any_time(monkeypatch):
+    monkeypatch.setattr(engine, "MAX_IDLE_LOOP_S", 0.0)
+    loop = "while cluster.now() < 20: cluster[0].greet('hi'); cluster.advance(1)\n"
+
+    answer = engine.replies("empty", EMPTY, 7, CHOICES["empty"].scenario + loop)
+
+    assert not of(answer, "error")
+
+
+def test_the_page_is_told_of_a_generated_scenario(page):
+    [scenario] = of(page.run(EMPTY.replace("greet", "wave")), "scenario")
+
+    assert "cluster[0].wave(" in scenario["text"]
+    assert not of(engine.replies("empty", EMPTY, 7, scenario["text"]), "scenario")
+
+
+def test_a_comparison_shows_an_assigned_result_and_the_crashed_nodes():
+    lines = "heard = cluster[2].inspect()", "cluster[0].greet('hi')"
+    scenario = "\n".join([*CHOICES["empty"].scenario.splitlines()[:2], *lines])
+    source = EMPTY.replace(HANDLER, "message.txt").replace('heard = ""', "heard = 0")
+
+    [code] = of(engine.replies("empty", source, 7, scenario), "code")
+
+    story = code["hello"]["code"]
+    subject, (original, _), _ = story["outcomes"][0]
+    assert subject == lines[0]
+    assert "heard" in original
+    assert len(story["answer"]["panels"][1]["state"]["dead"]) == 2
+
+
 def test_a_class_may_be_renamed_but_not_deleted(page):
     assert of(page.run(EMPTY.replace("Greeter", "Mine")), "overlay")
 

@@ -47,7 +47,9 @@ export class Runner {
     byId("result").dataset.state = "running";
     if (this.python.state !== "loading") showStatus("Running", "unknown");
     this.views.markOutdated();
-    this.python.send({ type: "run", ...request });
+    const scenario = this.workspace.isScenarioOwn ? request.scenario : null; // null asks for one that fits the class
+    this.run.awaitsScenario = scenario === null;
+    this.python.send({ type: "run", ...request, scenario });
     reveal("result");
   }
 
@@ -109,6 +111,8 @@ export class Runner {
         return showPrinted(message.text);
       case "error":
         return this.onError(message);
+      case "scenario":
+        return this.onScenario(String(message.text));
       case "code":
         return this.onCode(message);
       case "verdict":
@@ -130,6 +134,15 @@ export class Runner {
     showError(hasLine ? `${in_scenario ? "Scenario, line" : "Line"} ${line}: ${text}` : text);
     if (hasLine && isUnchanged) editor.markError(line, String(text));
     this.run.hasError = true;
+  }
+
+  // The visitor's code can send this reply too, so it never replaces lines that she has written.
+  onScenario(scenario) {
+    const { run, workspace } = this;
+    if (!run.awaitsScenario || workspace.isScenarioOwn) return;
+    const { isOutdated } = run;
+    workspace.showGenerated(scenario);
+    Object.assign(run, { request: { ...run.request, scenario }, awaitsScenario: false, isOutdated });
   }
 
   onCode({ hello, is_edited }) {

@@ -3,7 +3,7 @@
 import { byId, make, reveal } from "./dom.js";
 import { Editor } from "./editor.js";
 import { choiceIn, parseSeed, readFragment, writeFragment } from "./links.js";
-import { loadDraft, saveDraft } from "./storage.js";
+import { forgetDisplaced, loadDisplaced, loadDraft, saveDraft } from "./storage.js";
 import { Suggestions } from "./suggestions.js";
 
 const { location, navigator } = globalThis;
@@ -13,6 +13,8 @@ const SOURCE_OPTIONS = { textInputAriaLabel: "Python source", scrollPastEnd: 0.5
 const SCENARIO_OPTIONS = { textInputAriaLabel: "Scenario", minLines: 3, maxLines: 12, highlightActiveLine: false };
 
 const NOT_STORED = "This browser does not store your edit, so a reload loses it. Copy link keeps it.";
+const GENERATED = "The scenario now has lines that fit your class.";
+const DISPLACED = "You made a different edit in another tab. ";
 const FROM_LINK = "This code comes from a link. It runs only when you press Run, in a sandbox without network. ";
 const FROM_LINK_EDITED = "This is your edit of a link's code. Restore original shows the link's own. ";
 
@@ -72,13 +74,44 @@ export class Workspace {
     byId("seed").value = seed;
     this.editor.open(source);
     this.scenario.open(scenario ?? original.scenario);
+    this.saved = this.draft;
+    this.generated = null;
     this.suggestions.show(this.choices[choice]);
     const back = make("a", { href: `#${choice}`, textContent: "Leave the link" });
     this.lastingNotice = isLink ? [FROM_LINK, back] : [];
     say();
     if (isLink) say(draft ? FROM_LINK_EDITED : FROM_LINK, back);
     else say(problem ?? (draft ? "This is your edit from an earlier visit." : ""));
+    if (!problem) this.offerDisplaced();
     this.editor.startAt(openingIndex(this.editor.source, this.choices[choice]));
+  }
+
+  offerDisplaced() {
+    const other = loadDisplaced(this.fragment);
+    if (!other || (other.source === this.saved.source && other.scenario === this.saved.scenario)) return;
+    const discard = () => {
+      forgetDisplaced(this.fragment);
+      say(...this.lastingNotice);
+    };
+    const show = () => {
+      discard();
+      this.replace(other);
+      say("This is the other tab's edit. Ctrl+Z in each editor undoes this.");
+    };
+    const button = (textContent, onclick) => make("button", { type: "button", textContent, onclick });
+    say(DISPLACED, button("Show it", show), " ", button("Discard it", discard), " ", ...this.lastingNotice);
+  }
+
+  // Whether the visitor has written the scenario. If not, a run replaces it with one that fits her class.
+  get isScenarioOwn() {
+    return ![this.choices[this.choice].scenario, this.generated].includes(this.scenario.source);
+  }
+
+  showGenerated(scenario) {
+    this.generated = scenario;
+    if (scenario === this.scenario.source) return;
+    this.scenario.replace(scenario);
+    if (!byId("notice").textContent) say(GENERATED);
   }
 
   get draft() {
@@ -94,18 +127,24 @@ export class Workspace {
   noteEdit() {
     const { draft } = this;
     const isOriginal = Object.entries(draft).every(([name, text]) => text === String(this.original[name]));
-    const isStored = saveDraft(this.fragment, isOriginal ? null : draft);
+    const original = { source: this.original.source, scenario: this.original.scenario, seed: `${this.original.seed}` };
+    const isStored = saveDraft(this.fragment, draft, this.saved, original);
+    if (isStored) this.saved = draft;
     if (isStored || isOriginal) say(...this.lastingNotice); // any other, such as a copied link, is outdated
     else say(NOT_STORED);
     this.suggestions.update();
     this.onEdit();
   }
 
-  restore() {
-    byId("seed").value = this.original.seed;
-    this.editor.replace(this.original.source);
-    this.scenario.replace(this.original.scenario);
+  replace({ source, scenario, seed }) {
+    byId("seed").value = seed;
+    this.editor.replace(source);
+    this.scenario.replace(scenario ?? this.original.scenario);
     this.editor.startAt(openingIndex(this.editor.source, this.choices[this.choice]));
+  }
+
+  restore() {
+    this.replace(this.original);
     say("The original is back. Ctrl+Z in each editor undoes this.");
   }
 

@@ -131,10 +131,11 @@ def panels(sides: Sequence[Side], narrators: Sequence[Narrator]) -> list[Any]:
         default=0,
     )
     side_panels: list[dict[str, Any]] = []
-    for operation, state in zip(operations, states, strict=True):
+    for side, operation, state in zip(sides, operations, states, strict=True):
         panel = {"sentence": "No call to draw: these are the nodes in the end."}
         panel |= _cost(operation, most_bytes)
-        if operation and operation.route and not shows_state:
+        # A route does not show which nodes have crashed.
+        if operation and operation.route and not (shows_state or side.crashes):
             side_panels.append({**panel, "route": operation.route})
         else:
             side_panels.append({**panel, "state": state})
@@ -153,7 +154,9 @@ def _cost(operation: DrawnOperation | None, most_bytes: int) -> dict[str, Any]:
     summary = operation.summary
     messages = counted(len(summary.messages), "message")
     duration = duration_text(operation.took_s).replace(" ", "\N{NO-BREAK SPACE}")
-    cost = f"{messages}, {summary.cost.wire_bytes:,} bytes, {duration}"
+    cost = f"{messages}, {summary.cost.wire_bytes:,} bytes"
+    if operation.took_s:  # no time passes on links without latency
+        cost += f", {duration}"
     return {
         "sentence": summary.sentence,
         "cost": f"at least {cost}" if summary.is_lower_bound else cost,

@@ -7,6 +7,7 @@ changed attributes. Other lines with the same effects are no difference.
 from __future__ import annotations
 
 import ast
+import re
 import warnings
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
@@ -22,7 +23,15 @@ from msgspec.structs import FieldInfo, fields
 from p2pkit.calls.following import Follower
 from p2pkit.cluster import Cluster
 from p2pkit.cluster.control import journal
-from p2pkit.core import ClusterError, Crashed, LocalProtocolError, P2PError, Record
+from p2pkit.core import (
+    ClusterError,
+    Crashed,
+    LocalProtocolError,
+    P2PError,
+    Record,
+    RequestTimeout,
+)
+from p2pkit.core.error_reports import running_line
 from p2pkit.core.value_text import value_text
 from p2pkit.protocols.registry import listing_of
 from p2pkit.scenes.director import director
@@ -64,6 +73,8 @@ PHASE_CLAIMS = {"joining": "the nodes join and converge", "the run": "the run en
 
 MAX_RESULT_CHARS = 90
 
+_LATE_CALL = re.compile(r"(?P<node>\S+)\.(?P<method>\w+) has not ended after \S+ s")
+
 
 class Finding(NamedTuple):
     """One part of a run's outcome; `ok` is None unless it is a verdict."""
@@ -71,6 +82,7 @@ class Finding(NamedTuple):
     text: str
     ok: bool | None = None
     value: Any = None  # what a shortened text stands for
+    is_error: bool = False  # whether its subject is a line that has raised
 
 
 @dataclass
@@ -100,7 +112,8 @@ class Side:
     operations: dict[int, DrawnOperation] = field(default_factory=dict)  # by call
     last_step: Step = field(default_factory=lambda: Step(0.0, Cause("timer")))
     messages: int = 0  # of both phases
-    failed_line: tuple[int, str] | None = None  # of the scenario, with the error
+    error: BaseException | None = None  # the first that ended the joining or a line
+    failed_statement: ast.stmt | None = None  # of the scenario
 
     @property
     def stop_reason(self) -> str:
@@ -154,6 +167,7 @@ class Experiment:
             except (Runaway, ClusterError) as error:
                 subject = "joining" if cluster is None else "the run"
                 side.findings[subject] = Finding(_first_line(error), ok=False)
+                side.error = side.error or error
             finally:
                 if cluster is not None:
                     side.crashes = list(cluster.trace.of(Crashed))
@@ -243,11 +257,13 @@ class ScenarioExperiment(Experiment):
     ) -> None:
         super().__init__(seed, layout)
         self.scenario = scenario
+        self.on_turn: Callable[[], object] = lambda: None
         self._arguments = seed, aliases, edited_settings
 
     def _join(self, side: Side) -> tuple[Cluster, str]:
         side.joining.tracer.remaining = JOINING_STEPS
         self._run = ScenarioRun(self.scenario, side.kind, *self._arguments)
+        self._run.on_turn = self.on_turn
         cluster = self._run.join()
         return cluster, cluster.problem
 
@@ -264,8 +280,10 @@ class ScenarioExperiment(Experiment):
                 with tracer:
                     result = self._run.execute(statement)
             except Exception as error:  # noqa: BLE001  # later lines may need this one
-                side.findings[subject] = _result_finding(error, cluster)
-                side.failed_line = statement.lineno, side.findings[subject].text
+                side.error = _with_waiting_line(error, cluster)
+                side.failed_statement = statement
+                failure = _result_finding(side.error, cluster)
+                side.findings[subject] = failure._replace(is_error=True)
                 break
             if isinstance(statement, ast.Assert):
                 text = "holds" if result else "FAILS"
@@ -374,6 +392,20 @@ def _call_text(entry: journal.Entry, cluster: Cluster, has_failed: bool) -> str:
     parts = [show(arg, max_chars=24) for arg in args]
     parts += [f"{key}={show(value, max_chars=24)}" for key, value in kwargs.items()]
     return f"{name}({', '.join(parts)})"
+
+
+def _with_waiting_line(error: Exception, cluster: Cluster) -> Exception:
+    """Return an error; if a call has not ended, one with the line where it waits."""
+    late = _LATE_CALL.match(str(error))
+    node = late and clusters.simulation_of(cluster).nodes.get(late["node"])
+    tasks = getattr(node and node.protocol, "_async_tasks", None)
+    if late is None or tasks is None:
+        return error
+    for task in reversed(tasks.running):
+        frame = getattr(task.coroutine, "cr_frame", None)
+        if frame is not None and task.verb == late["method"]:
+            return RequestTimeout(f"{late[0]}: it still waits {running_line(frame)}")
+    return error
 
 
 def _result_finding(result: Any, cluster: Cluster) -> Finding:
