@@ -22,8 +22,8 @@ from p2pkit.harness import Verdict
 class KernelLoader:
     """Examines the cells that a kernel has run; `history` is IPython's record of them.
 
-    `note` names the cells of the last check that must run again, and, if it failed,
-    the errors that they raised when it loaded them.
+    If the last check failed, `note` has the errors that the cells raised when it loaded
+    them.
     """
 
     def __init__(self, lab: Lab, history: Any) -> None:
@@ -37,17 +37,21 @@ class KernelLoader:
         """Run a case, and print what the student's code printed in it.
 
         As in the grader, the visible case of each prerequisite must earn points.
+        Nothing runs while a class builds on an old version of an edited cell.
         """
         code, syntax_errors = code_of_history(self._history.input_hist_raw, self.lab)
+        cells = _cells_for(check, code) if code.outdated else []
+        used = {name for cell in cells for name in names_in(cell.source)}
+        if outdated := "; ".join(_outdated_notes(used, code)):
+            self.note = ""
+            return Verdict(seed=case.seed, stopped=outdated)
         if first := self._unmet_prerequisite(check, code, case._ticket):
             reply = Reply(skip_verdict(first, case.seed))
         else:
             reply = self._run(check, case, code)
         print(reply.printed, end="")  # noqa: T201
         errors = "; ".join([*syntax_errors, *reply.load_errors])
-        cells = _cells_for(check, code) if code.outdated else []
-        used = {name for cell in cells for name in names_in(cell.source)}
-        notes = [*_outdated_notes(used, code)]
+        notes = []
         if errors and reply.verdict.share < 1 and not first:
             notes.append(f"when the check loaded your cells, {errors}")
         if reply.verdict.share < 1 and not first:

@@ -86,6 +86,7 @@ class Playback:
 
     _layout: str | None = None  # the default of `watch`
     _source: Any = None  # the `Run`; or the `OneNode`, and the part of its log
+    _is_empty = False  # whether its run never began, so that a view shows nothing
 
     def __init__(
         self,

@@ -83,8 +83,10 @@ def test_check_names_each_class_that_builds_on_an_old_cell(checked):
     unused = "class Unused(Base): pass"
     assert checked(base, middle, top, unused, tick, base).note == ""
 
-    assert checked(base.replace("0", "1")).note.startswith("`Middle` still uses")
-    assert checked(middle).note == (
+    stale = checked(base.replace("0", "1")).verdict
+    assert stale.stopped.startswith("`Middle` still uses")
+    assert not stale.findings
+    assert checked(middle).verdict.stopped == (
         "`Top` still uses an old version of `Base`: run the cell that defines `Top` "
         "again"
     )
@@ -174,7 +176,7 @@ def test_no_error_is_noted_for_a_class_that_builds_on_an_earlier_version(checked
 def test_a_run_names_the_class_that_builds_on_an_old_cell(checked, cell):
     base = "class Base(lab0_wire.PingProtocol):\n    def ping(self, *_): pass"
     pinger = "class Pinger(Base):\n    def receive(self, *_): pass"
-    note = "Note: `Pinger` still uses an old version of `Base`"
+    note = "Not yet: `Pinger` still uses an old version of `Base`"
 
     checked("STEP = 1", TICK, base, pinger, base, cell)
     assert note not in repr(checked.shown)
