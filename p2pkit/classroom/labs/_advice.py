@@ -5,7 +5,7 @@ from functools import wraps
 
 from msgspec.structs import replace
 
-from p2pkit.classroom.labs.check import Case, Check, Judge
+from p2pkit.classroom.labs.check import ESSENTIAL_SUFFIX, Case, Check, Judge
 from p2pkit.harness import Finding, Subject, Verdict
 from p2pkit.harness.scenarios.findings import NO_ERROR
 
@@ -39,9 +39,12 @@ def advice_needs(helper: Check) -> Callable[[Judge], Judge]:
             if not any(map(_has_advice, verdict.findings)):
                 return verdict
             helper_case = Case(case.parameters, case.seed, helper.given)
-            if helper.examine(subject, helper_case).passed:
+            earlier = helper.examine(subject, helper_case)
+            if earlier.passed:
                 return verdict
-            hint = f"pass {helper.id} first: this depends on `{helper.names[0]}`"
+            unmet = (finding.claim for finding in earlier.findings if not finding.holds)
+            claim = next(unmet, helper.sentence).removesuffix(ESSENTIAL_SUFFIX)
+            hint = f"pass {helper.id} first, which requires: {claim}"
             findings = (
                 replace(finding, hint=hint) if _has_advice(finding) else finding
                 for finding in verdict.findings

@@ -257,6 +257,7 @@ class LineTracer:
         with self:
             self._step = step
             self._entry = step
+            self._meet(self.only_node)  # a given base class may change it, untraced
             yield
 
     def _suspend(self) -> None:

@@ -86,3 +86,69 @@ def test_the_run_of_a_node_without_lookups_names_the_missing_stages():
 
     with pytest.raises(LabError, match="stages 5 and 6"):
         lab.experiment(LocalSubject(names), lab.case("9.2", "generic"))
+
+
+NO_HOP = "flood", "query.hops + 1", "query.hops"
+NO_OFFSET = "distance", "bit_length() - 1", "bit_length()"
+NO_TABLE = (
+    "table",
+    "            bucket.append(peer)\n        else",
+    "            pass\n        else",
+)
+NO_PING = "table", "self.spawn(self.make_room(bucket, peer))", "pass"
+TO_SENDER = "flood", "send(query.asker", "send(sender"
+STORED = "self.has[piece.number] = piece.data"
+
+
+@pytest.mark.parametrize(
+    ("slug", "check_id", "edit", "text"),
+    [
+        ("lab8_swarm", "1.1", ("taker", STORED, STORED[:-5]), "is of type Piece"),
+        (
+            "lab8_swarm",
+            "1.1",
+            ("taker", "= piece.data", "= hash_of(piece.data)"),
+            "is the hash of the data",
+        ),
+        (
+            "lab8_swarm",
+            "1.2",
+            ("taker", "self.ctx.emit(Got(piece.number))", "pass"),
+            "  met: a duplicate piece",
+        ),
+        ("lab2_search", "1.5", NO_HOP, "away, but the query's hop count says 1"),
+        ("lab2_search", "1.5", NO_HOP, "pass 1.1 first"),
+        ("lab2_search", "1.3", TO_SENDER, "not met: at a TTL of 1"),
+        (
+            "lab3_chord",
+            "1.1",
+            ("within", "<= whole", "< whole"),
+            "False instead of True",
+        ),
+        (
+            "lab4_kademlia",
+            "2.1",
+            NO_OFFSET,
+            "1.1 first, which requires: `bucket_number`",
+        ),
+        ("lab4_kademlia", "2.1", NO_PING, "not tested: if it answers it stays"),
+        ("lab4_kademlia", "2.2", NO_TABLE, "pass 2.1 first"),
+    ],
+)
+def test_a_mistake_of_one_line_is_named(slug, check_id, edit, text):
+    printed = repr(report(slug, check_id, names_with(slug, edit)))
+
+    assert text in printed
+    assert "invent" not in printed
+
+
+def test_a_replay_shows_what_a_given_method_changes():
+    slug = "lab2_search"
+    session = LabSession(find(slug), names_with(slug))
+
+    first, *_ = session.replay("1.3", 1)._code_run().tracer.steps
+
+    assert "share" in first.text
+    assert [
+        effect.value.path[0] for effect in first.effects if effect.kind == "change"
+    ] == ["shelf"]

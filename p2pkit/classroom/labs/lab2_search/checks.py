@@ -1,7 +1,7 @@
 """Checks of lab 2: flooding, expanding-ring search, random walks, and questions."""
 
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from functools import partial
 from itertools import chain
 from math import sqrt
@@ -228,13 +228,16 @@ def sends_hit(subject: Subject, case: Case) -> Verdict:
         if isinstance(packet.message, Hit)
     ]
     forwarded = len(sent) - len(hits)
+    advice = _hit_advice(sent, 3)
+    near_advice = _hit_advice(near, 7) if near else _NO_HIT_HINT
+    is_right = hits == [(ORIGIN, Hit(TITLE, 3))]
     findings = (
         ask(
             "a node with the title sends the asker a Hit with the hop count",
-            hits == [(ORIGIN, Hit(TITLE, 3))],
+            is_right,
             "one Hit(text, hops=3) to the asker",
             listed(sent, node),
-            _hit_advice(sent, 3),
+            advice,
         ),
         only_if(
             hits,
@@ -255,11 +258,12 @@ def sends_hit(subject: Subject, case: Case) -> Verdict:
             FORWARD_HINT if forwarded else "a hit does not end the flood",
         ),
         ask(
-            "a query with a TTL of 1 gets a hit too",
-            [packet.message for packet in near] == [Hit(TITLE, 7)],
+            "at a TTL of 1 it sends only the Hit, to the asker and with the hop count",
+            [(packet.to, packet.message) for packet in near]
+            == [(ORIGIN, Hit(TITLE, 7))],
             "one Hit(text, hops=7) to the asker, and no query",
             listed(near, node),
-            _hit_advice(near, 7) if near else _NO_HIT_HINT,
+            near_advice if is_right or near_advice != advice else "",
         ),
         _check_later_hits(_new_flood_node(subject, case), _query_for),
     )
@@ -306,12 +310,13 @@ def flood_message_cost(subject: Subject, case: Case) -> Verdict:
     "1.5", "A flood with a TTL sees as far as its horizon", points=5, kind="simulated",
     names=("Flood",), needs=("1.1", "1.2"),
 )  # fmt: skip
+@advice_needs(forwards_query)
 def respects_ttl(subject: Subject, case: Case) -> Verdict:
     flood = subject.protocol("Flood", SPEC)
     links = network_of(case, case.seed)
     asker = case.seed % case["nodes"]
     right = []
-    errors = ""
+    errors = []
     runs = []
     for ttl in (1, 2, 3):
         scenario = search(links, case.seed, config_of(case, ttl=ttl), asker)
@@ -320,17 +325,28 @@ def respects_ttl(subject: Subject, case: Case) -> Verdict:
         reached = flood_depths(run, asker)
         right.append(reached == theory.depth)
         if not right[-1]:
-            errors += f"TTL {ttl}: {len(reached)} instead of {theory.reached}. "
+            errors.append(f"TTL {ttl}: {_depth_error(run, reached, theory.depth)}")
     finding = Finding(
-        "a TTL of t reaches exactly the nodes within t hops",
+        "a TTL of t reaches exactly the nodes within t hops, and counts those hops",
         share_of(right),
         "breadth-first search, for t of 1, 2 and 3",
-        errors or "exactly those",
+        "; ".join(errors) or "exactly those",
         "if 1.1 and 1.2 pass: which TTL does `flood` send out?",
     )
     index = right.index(False) if errors else len(runs) - 1
     title = f"Nodes reached with a TTL of {index + 1}"
     return verdict_on(runs[index], [finding], query_overlay(runs[index], asker, title))
+
+
+def _depth_error(run: Run, reached: dict[int, int], depths: Mapping[int, int]) -> str:
+    """Describe how a flood's hop counts, by node, differ from the true depths."""
+    if len(reached) != len(depths):
+        return f"it reaches {pluralize(len(reached), 'node')} instead of {len(depths)}"
+    node = next(node for node in depths if reached.get(node) != depths[node])
+    place = f"{run.names[node]} is {pluralize(depths[node], 'hop')} away"
+    if node not in reached:
+        return f"{place}, and is not reached"
+    return f"{place}, but the query's hop count says {reached[node]}"
 
 
 def _config(case: Case) -> Config:

@@ -66,7 +66,7 @@ class Found(Event, frozen=True):
 
 
 class Matched(Event, frozen=True):
-    """For pictures: this node has answered the search with this id."""
+    """For pictures: this node has the title of the search with this id."""
 
     id: bytes
 
@@ -88,7 +88,7 @@ class _SearchTracing(TracingContext):
 
     def __init__(self, inner: Context) -> None:
         super().__init__(inner)
-        self.latest = b""  # the id of the search that this node saw last
+        self.library: SearchProtocol | None = None  # the node of this context
         self.query_ids: deque[bytes] = deque(maxlen=MAX_TRACED_QUERIES)
         self.open_searches: dict[int, tuple[str, list[Hit]]] = {}  # title and hits
 
@@ -99,8 +99,6 @@ class _SearchTracing(TracingContext):
             and not message.hops
         ):
             self._report(message, 0)
-        elif isinstance(message, Hit):
-            self.inner.emit(Matched(self.latest))
         self.inner.send(to, message)
 
     def on_receipt(self, message: Any) -> None:
@@ -141,12 +139,14 @@ class _SearchTracing(TracingContext):
 
     def _report(self, message: Query | Walk, hops: int) -> None:
         walkers_id = f"{message.asker} {message.text}".encode()
-        self.latest = message.id if isinstance(message, Query) else walkers_id
+        search_id = message.id if isinstance(message, Query) else walkers_id
         if isinstance(message, Query):  # of which only the first copy is news
             if message.id in self.query_ids:
                 return
             self.query_ids.append(message.id)
-        self.inner.emit(Heard(self.latest, self.sender, hops))
+        self.inner.emit(Heard(search_id, self.sender, hops))
+        if hops and self.library is not None and message.text in self.library.shelf:
+            self.inner.emit(Matched(search_id))
 
 
 class SearchProtocol(LabProtocol):
@@ -177,6 +177,8 @@ class SearchProtocol(LabProtocol):
         super().__init__(ctx, config)
         self.shelf: dict[str, bool] = {}
         self.hits: dict[str, int] = {}
+        if isinstance(self.ctx, _SearchTracing):
+            self.ctx.library = self
         # In a `Cluster`, a call of your `search` waits for its hits, and returns them.
         if isinstance(self.ctx, _SearchTracing) and hasattr(type(self), "search"):
             self.search = partial(self.ctx.search, self)

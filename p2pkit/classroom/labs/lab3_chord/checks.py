@@ -77,6 +77,8 @@ SMALL_BITS = 4
 
 KEYS = 200
 
+_WITHIN_EXPECTED = "True for an id in the interval, and False for any other"
+
 
 def owner_of(key: int, ids: Iterable[int]) -> int:
     """Return the first id at or after a key, around the ring.
@@ -120,11 +122,10 @@ def _is_within(place: int, after: int, upto: int, bits: int) -> bool:
 )  # fmt: skip
 def tests_interval(subject: Subject, case: Case) -> Verdict:
     size = 1 << SMALL_BITS
-    wrong = defaultdict[str, list[tuple[int, int, int]]](list)
+    wrong = defaultdict[str, list[str]](list)
     for after, upto, place in product(range(size), repeat=3):
-        got = subject.call("within", place, after, upto, SMALL_BITS)
-        if got is not _is_within(place, after, upto, SMALL_BITS):
-            wrong[_interval_kind(place, after, upto)].append((place, after, upto))
+        if error := _within_error(subject, place, after, upto, SMALL_BITS):
+            wrong[_interval_kind(place, after, upto)].append(error)
     large = _large_ring_error(subject, case, case["bits"]) or _large_ring_error(
         subject, case, wire.MAX_BITS
     )
@@ -136,7 +137,7 @@ def tests_interval(subject: Subject, case: Case) -> Verdict:
         ask(
             f"on rings of {case['bits']} and {wire.MAX_BITS} bits as well",
             not large,
-            "as many steps as it takes, without walking them",
+            _WITHIN_EXPECTED,
             large or "all right",
             "" if any(wrong.values()) else "compute modulo 2**bits, whatever `bits` is",
         ),
@@ -190,14 +191,19 @@ def _interval_kind(place: int, after: int, upto: int) -> str:
     return "plain" if after < upto else "around"
 
 
-def _within_finding(
-    where: str, wrong: Sequence[tuple[int, int, int]], weight: float = 1.0
-) -> Finding:
-    first = wrong and f"{len(wrong)} wrong, such as within{(*wrong[0], SMALL_BITS)}"
+def _within_error(subject: Subject, *arguments: int) -> str:
+    """Call `within`; describe its result if that is wrong."""
+    got = subject.call("within", *arguments)
+    right = _is_within(*arguments)
+    return "" if got is right else f"within{arguments} is {got!r} instead of {right}"
+
+
+def _within_finding(where: str, wrong: Sequence[str], weight: float = 1.0) -> Finding:
+    first = wrong and f"{len(wrong)} wrong; for example, {wrong[0]}"
     return ask(
         f"within is right: {where}",
         not wrong,
-        "what a walk around the ring says",
+        _WITHIN_EXPECTED,
         first or "all right",
         "draw the circle: start at `after`, walk clockwise, stop at `upto`",
         weight,
@@ -208,9 +214,8 @@ def _large_ring_error(subject: Subject, case: Case, bits: int) -> str:
     rng = seeded(case.seed, "large")
     for _ in range(KEYS):
         place, after, upto = (rng.randrange(1 << bits) for _ in range(3))
-        got = subject.call("within", place, after, upto, bits)
-        if got is not _is_within(place, after, upto, bits):
-            return f"within{(place, after, upto, bits)} is {got!r}"
+        if error := _within_error(subject, place, after, upto, bits):
+            return error
     return ""
 
 

@@ -114,6 +114,13 @@ class Peer(LabProtocol):
         """Return the numbers of the pieces that this peer has."""
         return sorted(self.has)
 
+    def _stored(self, number: int) -> bytes | str:
+        """Return to a check the data of a piece, or else the name of its type."""
+        data: object = self.has.get(number, b"")
+        if isinstance(data, bytes | bytearray | memoryview):
+            return bytes(data)
+        return type(data).__name__
+
     def tell(self, pieces: Iterable[int]) -> None:
         """Announce pieces to all neighbors."""
         for peer in self.view:
@@ -207,7 +214,7 @@ def draw(rng: Rng) -> Parameters:
 SPEC = ProtocolSpec(
     codec=Peer.codec,
     config=Config,
-    verbs=("share", "holds"),
+    verbs=("share", "holds", "_stored"),
     events=(Got,),
     messages=(Have, Slot, Ask, Piece),
 )
