@@ -10,7 +10,13 @@ import pytest
 
 from p2pkit.classroom.lab_files import Course
 from p2pkit.classroom.lab_files.mutants import mutants_of, survivors
-from p2pkit.classroom.lab_files.verify import MUTANTS, Trial, read_wrong, run_trial
+from p2pkit.classroom.lab_files.verify import (
+    MUTANTS,
+    REPORTS,
+    Trial,
+    read_wrong,
+    run_trial,
+)
 from p2pkit.classroom.labs import find
 from p2pkit.core import LabError
 from p2pkit.harness import Verdict
@@ -69,3 +75,11 @@ def test_solution_missing_its_key_logic_must_lose_over_half_the_points(
     path = COURSE.source_path(slug).parent / "wrong" / "without_the_ideas.toml"
 
     assert sum(read_wrong(path).loses.values()) > 50  # `verify` compares the losses
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("slug", ["lab0_wire", "lab2_search", "lab9_volunteers", SLUG])
+def test_reports_on_mutants_get_no_remark(slug: str) -> None:
+    result = run_trial(Trial(COURSE.root, slug, REPORTS))
+
+    assert (result.problems, result._notes) == ((), ())

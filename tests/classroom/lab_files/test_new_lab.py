@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import re
+import subprocess
+import sys
 from pathlib import Path
 
 import nbformat
@@ -63,6 +65,13 @@ def edit(path: Path, old: str, new: str) -> None:
     path.write_text(text.replace(old, new), "utf-8")
 
 
+def run_cell(folder: Path, source: str) -> subprocess.CompletedProcess[str]:
+    command = [sys.executable, "-c", source]
+    return subprocess.run(
+        command, cwd=folder, capture_output=True, text=True, check=False
+    )
+
+
 def test_the_page_begins_with_the_lab_that_new_writes(tmp_path: Path) -> None:
     folder = new_lab(Course(tmp_path), SLUG)
 
@@ -106,6 +115,61 @@ def test_a_new_lab_rejects_the_absolute_difference(tmp_path: Path) -> None:
     printed = run_p2pkit(tmp_path, "labs", "verify", "--no-mutants").stdout
 
     assert "not met: key 5 is 11 steps from node 10" in printed
+
+
+SURVEYOR = """
+
+class Surveyor(Responder):
+    async def survey(self, key):
+        from p2pkit.core import RequestTimeout
+
+        for peer in self.contacts:
+            for _ in range(TRIES):
+                try:
+                    await self.ask(peer, Query(key))
+                    break
+                except RequestTimeout:
+                    continue
+"""
+
+
+@pytest.mark.slow
+def test_the_pages_check_with_loss_requires_retries(tmp_path: Path) -> None:
+    package = new_lab(Course(tmp_path), SLUG) / SLUG
+    declaration = BASE_METHOD.replace("locate", "survey")
+    edit(package / "__init__.py", "\ndefine_lab(", declaration)
+    example = blocks_of_the_page("python")[3]
+    edit(package / "checks.py", "(steps)])\n", f"(steps)])\n{example}")
+    setup, exercise = nbformat.read(package.parent / NOTEBOOK, 4).cells[1:3]
+    checks = "for TRIES in 1, 30: print(lab.check('2.1'))"
+    program = "\n".join([setup.source, exercise.source, SURVEYOR, checks])
+
+    assert run_cell(package.parent, program).stdout.split() == ["0.0", "20.0"]
+
+
+@pytest.mark.slow
+def test_a_handout_without_its_folder_says_where_to_put_it(tmp_path: Path) -> None:
+    setup = nbformat.read(new_lab(Course(tmp_path), SLUG) / NOTEBOOK, 4).cells[1]
+
+    error = run_cell(tmp_path, setup.source).stderr.splitlines()[-1]
+
+    assert f"put the folder {SLUG}, which" in error
+    assert error.endswith(f"beside it in {tmp_path}")
+
+
+@pytest.mark.slow
+def test_verify_remarks_on_untrue_reports_and_passes(tmp_path: Path) -> None:
+    folder = new_lab(Course(tmp_path / "labs"), SLUG)
+    details = ', "1 reply", f"{len(sent)} reply", "is `Responder` right?"'
+    edit(folder / CHECKS, "(steps)])", f"(steps)]{details})")
+    edit(folder / CHECKS, '"Responder")', '("Responder", "clockwise"))')
+
+    verified = run_p2pkit(tmp_path, "labs", "verify")
+
+    assert verified.returncode == 0, verified.stdout + verified.stderr
+    assert "shows equal values as a mismatch" in verified.stdout
+    assert 'names only correct code; mutant "clockwise:' in verified.stdout
+    assert 'names only correct code; mutant "Responder' not in verified.stdout
 
 
 @pytest.mark.slow

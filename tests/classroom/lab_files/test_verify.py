@@ -14,6 +14,7 @@ from p2pkit.classroom.lab_files import Course
 from p2pkit.classroom.lab_files.fairness import extreme_students, unfair
 from p2pkit.classroom.lab_files.verify import (
     EXTREMES,
+    REPORTS,
     STUB,
     Trial,
     TrialResult,
@@ -119,7 +120,9 @@ def test_each_kind_of_mistake_loses_the_declared_points() -> None:
 @pytest.mark.timeout(1800)  # some twenty notebooks, each examined in full
 @pytest.mark.parametrize("slug", COURSE.slugs)
 def test_solutions_stub_and_all_mistakes_are_graded_correctly(slug: str) -> None:
-    proofs = list(verify(trials_of(COURSE, [slug]), jobs=2))
+    trials = [trial for trial in trials_of(COURSE, [slug]) if trial.what != REPORTS]
+
+    proofs = list(verify(trials, jobs=2))
 
     assert len(proofs) >= 10
     assert {str(one.trial): one.problems for one in proofs if one.problems} == {}
