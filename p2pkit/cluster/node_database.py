@@ -22,10 +22,9 @@ LOCK_TIMEOUT_S = 60.0
 """Maximum wait of a reader for the writer, and of the writer for a reader."""
 
 # No write-ahead log: it cannot be read in a read-only folder or on a network share.
-_SETUP = """
+_SETTINGS = "PRAGMA journal_mode = TRUNCATE; PRAGMA synchronous = FULL;"
+_SCHEMA = """
 PRAGMA auto_vacuum = FULL;
-PRAGMA journal_mode = TRUNCATE;
-PRAGMA synchronous = FULL;
 CREATE TABLE IF NOT EXISTS p2pkit_state (
     part INTEGER NOT NULL,
     key BLOB NOT NULL,
@@ -73,8 +72,9 @@ def write_rows(
     With `is_whole`, they replace all earlier rows.
     """
     with _transaction(path) as database:
-        database.executescript(_SETUP)
+        database.executescript(_SETTINGS)
         if is_whole:
+            database.executescript(_SCHEMA)  # its pragma costs a commit of its own
             database.execute("DELETE FROM p2pkit_state")
         for name, value in rows.items():
             if value is None:

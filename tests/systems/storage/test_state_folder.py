@@ -2,12 +2,14 @@
 
 import asyncio
 import json
+import os
 import random
 import shutil
+import signal
 import subprocess
 import sys
-from contextlib import asynccontextmanager, contextmanager, suppress
-from itertools import count
+from contextlib import asynccontextmanager, suppress
+from itertools import count, takewhile
 from types import SimpleNamespace
 
 import pytest
@@ -158,6 +160,19 @@ def test_a_put_writes_only_its_own_value(tmp_path, monkeypatch, kind):
     assert 1000 < max(written_bytes) < 2000
 
 
+def test_a_change_takes_one_commit(tmp_path):
+    path = tmp_path / "state.sqlite"
+
+    def commits():
+        return int.from_bytes(path.read_bytes()[24:28])  # SQLite's change counter
+
+    node_database.write_rows(path, {node_database.OUTLINE: b"old"}, is_whole=True)
+    before = commits()
+    node_database.write_rows(path, {node_database.OUTLINE: b"new"}, is_whole=False)
+
+    assert commits() == before + 1
+
+
 def test_a_subclass_keeps_what_its_own_save_adds(tmp_path):
     async def run():
         async with serving(LabeledDynamo, tmp_path) as (node, network):
@@ -219,25 +234,57 @@ def test_a_damaged_database_is_refused_and_left_alone(tmp_path, damage):
     assert path.read_bytes() == damaged
 
 
-@contextmanager
-def node_process(kind, folder, listen):
-    command = [sys.executable, "-m", "p2pkit", "node", kind.__name__.lower()]
+LAUNCHER = """
+import gc, json, os, sys
+import p2pkit.cli.node, p2pkit.systems.storage.cli
+from p2pkit.cli.app import build
+from p2pkit.protocols import Dynamo, Storage
+command = build("node")
+gc.freeze()
+for line in sys.stdin:
+    if not os.fork():
+        print(os.getpid(), flush=True)
+        command(json.loads(line))
+    os.wait()
+    print("ended", flush=True)
+"""
+"""Forks a node for each command, since the imports take longer than all the rest."""
+
+
+@pytest.fixture
+def launcher():
+    command = [sys.executable, "-c", LAUNCHER]
+    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True}
+    with subprocess.Popen(command, **pipes, start_new_session=True) as process:
+        yield process
+        os.killpg(process.pid, signal.SIGKILL)
+
+
+def start_node(launcher, kind, folder, listen):
+    """Return a node's process id and address, once it has opened its folder."""
+    command = ["node", kind.__name__.lower()]
     command += ["--listen", format_address(listen), "--state", str(folder)]
     command += [f"--set={name}={value}" for name, value in ALONE[kind].items()]
-    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
-        try:
-            address = parse_address(json.loads(process.stdout.readline())["listen"])
-            assert any('"state"' in line for line in process.stdout)
-            yield process, address
-        finally:
-            process.kill()
+    print(json.dumps(command), file=launcher.stdin, flush=True)
+    lines = output_of_node(launcher)
+    pid = int(next(lines))
+    address = parse_address(json.loads(next(lines))["listen"])
+    assert any('"state"' in line for line in lines)
+    return pid, address
 
 
+def output_of_node(launcher):
+    return takewhile(lambda line: line != "ended\n", launcher.stdout)
+
+
+@pytest.mark.skipif(os.name == "nt", reason="needs fork")
 @pytest.mark.slow
 @pytest.mark.timeout(1200)
 @pytest.mark.parametrize("kind", [Dynamo, Storage])
 @pytest.mark.parametrize("kills", [2, large(200)])
-def test_a_kill_at_a_random_moment_loses_no_acknowledged_write(tmp_path, kind, kills):
+def test_a_kill_at_a_random_moment_loses_no_acknowledged_write(
+    tmp_path, launcher, kind, kills
+):
     rng = random.Random(7)
     acknowledged = {}
     numbers = count()
@@ -254,14 +301,14 @@ def test_a_kill_at_a_random_moment_loses_no_acknowledged_write(tmp_path, kind, k
             while True:
                 await put(network, guest)
 
-    async def write_until_killed(process, address):
+    async def write_until_killed(pid, address):
         async with Network(seed=rng.getrandbits(64)) as network:
             guest = await guest_of(network, kind, address)
             await put(network, guest)
             writers = [asyncio.create_task(keep_writing(network, guest)) for _ in "abc"]
             await asyncio.sleep(rng.uniform(0, 0.05))  # the random moment
-            process.kill()
-            await asyncio.to_thread(process.wait)
+            os.kill(pid, signal.SIGKILL)
+            await asyncio.to_thread(list, output_of_node(launcher))
             for writer in writers:
                 writer.cancel()
             await asyncio.wait(writers)
@@ -274,9 +321,9 @@ def test_a_kill_at_a_random_moment_loses_no_acknowledged_write(tmp_path, kind, k
 
     address = ANY_PORT
     for _ in range(kills):
-        with node_process(kind, tmp_path, address) as (process, address):
-            asyncio.run(write_until_killed(process, address))
+        pid, address = start_node(launcher, kind, tmp_path, address)
+        asyncio.run(write_until_killed(pid, address))
 
-    with node_process(kind, tmp_path, address):
-        assert asyncio.run(read_all(address)) == acknowledged
+    start_node(launcher, kind, tmp_path, address)
+    assert asyncio.run(read_all(address)) == acknowledged
     assert len(acknowledged) >= kills
