@@ -83,6 +83,9 @@ def _require_equal_lengths(table: Table) -> None:
     plain = [row for row in table.rows if not ATTRIBUTES.fullmatch(row.cell(2))]
     if len({row.width for row in plain}) < 2:
         return
+    further = {cell for row in plain for cell in row.cells[2:]}
+    if kinds_of(further) == {"fraction"}:  # weights, since no node has such a name
+        return
     shortest = min(plain, key=lambda row: row.width)
     longest = max(plain, key=lambda row: len(row.cells))
     if len(longest.cells) > shortest.width:
