@@ -22,7 +22,7 @@ import msgspec
 
 from p2pkit.cluster.control.run import ClusterRun
 from p2pkit.core import Address, ClusterError, P2PError, format_address
-from p2pkit.core._files import decode_text, replace_file
+from p2pkit.core._files import decode_text, replace_file, require_writable
 from p2pkit.protocols.wording import counted
 
 if TYPE_CHECKING:
@@ -103,6 +103,7 @@ def write_backup(
         if (folder / MANIFEST).exists() and not overwrite:
             reason = f"{folder} has a backup: choose another, or say overwrite=True"
             raise BackupError(reason)
+        require_writable(folder / MANIFEST)
         for entry, disk in zip(entries, disks, strict=True):
             replace_file(folder / entry.file, disk.data, durable=True)
         _commit(folder, manifest, {entry.file for entry in entries})

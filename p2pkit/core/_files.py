@@ -1,4 +1,4 @@
-"""Files on disk: recognizing archives, decoding text, saving a file, and locking."""
+"""Files on disk: decoding text, saving a file, and locking."""
 
 import errno
 import json
@@ -10,7 +10,6 @@ import time
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
-from itertools import islice
 from pathlib import Path
 from zlib import crc32
 
@@ -27,17 +26,8 @@ _DRAFT = re.compile(r"\.p2pkit-(?P<host>\w{8})-(?P<pid>\d{1,9})-\w{12}\.part")
 MAX_DRAFT_AGE_S = 3600
 """When a draft is abandoned even if its process cannot be checked."""
 
-MAX_SCANNED_FILES = 1000
-"""Bounds the search for drafts, so that filling a folder takes linear time."""
-
-MAGICS = {
-    b"PK\3\4": "zip", b"BZh": "bzip2", b"7z\xbc\xaf": "7-Zip", b"\xfd7zX": "xz",
-    b"(\xb5/\xfd": "zstd", b'\4"M\x18': "lz4",
-}  # fmt: skip
-"""Magic numbers of unsupported compression formats; gzip is supported."""
-
-TAR_MAGIC_OFFSET = 257
-TAR_MAGIC = b"ustar"
+_SAVING = ".p2pkit-saving"
+"""Exists during a save, so that a folder is searched for drafts only after a kill."""
 
 
 def decode_text(data: bytes, errors: str = "strict") -> str:
@@ -46,19 +36,6 @@ def decode_text(data: bytes, errors: str = "strict") -> str:
     Raises `UnicodeDecodeError` for any other text, which does not name its encoding.
     """
     return data.decode(json.detect_encoding(data), errors)
-
-
-def archive_format(data: bytes) -> str:
-    """Return the archive or compression format of a file; empty if it has none.
-
-    Examples
-    --------
-    >>> archive_format(b"BZh91AY&SY"), archive_format(b"ann bob")
-    ('bzip2', '')
-    """
-    if data[TAR_MAGIC_OFFSET : TAR_MAGIC_OFFSET + len(TAR_MAGIC)] == TAR_MAGIC:
-        return "tar"
-    return next((name for begin, name in MAGICS.items() if data.startswith(begin)), "")
 
 
 def normalize_newlines(text: str) -> str:
@@ -75,6 +52,12 @@ def user_path(path: str | os.PathLike[str]) -> Path:
     return expanded.absolute() if expanded.parts[:1] == ("~",) else expanded
 
 
+def require_writable(path: Path) -> None:
+    """Raise `OSError` for a read-only file, which a rename would replace."""
+    if path.is_file():
+        os.close(os.open(path, os.O_WRONLY))
+
+
 def save_file(path: Path, data: bytes) -> None:
     """Write a user's file as `Path.write_bytes` does, and create missing folders.
 
@@ -85,7 +68,7 @@ def save_file(path: Path, data: bytes) -> None:
         replace_file(path, data)
         return
     with _errors_naming(path):
-        os.close(os.open(path, os.O_WRONLY))  # raises if it is read-only
+        require_writable(path)
         is_descriptor = path.parent in (Path("/dev"), Path("/dev/fd"))
         if path.stat().st_nlink == 1 and not is_descriptor:
             try:
@@ -136,10 +119,7 @@ def _replace(
     mode = 0o600 if private else 0o666
     if old:
         mode = stat.S_IMODE(old.st_mode)
-    host = f"{crc32(platform.node().encode()):08x}"
-    _remove_abandoned_drafts(target.parent, host)
-    draft = target.with_name(f".p2pkit-{host}-{os.getpid()}-{os.urandom(6).hex()}.part")
-    try:
+    with _draft_in(target.parent) as draft:
         with open(draft, "xb", opener=partial(os.open, mode=mode)) as file:
             file.write(data)
             if durable:
@@ -152,8 +132,6 @@ def _replace(
         if old and stat.S_IMODE(new.st_mode) != mode:
             draft.chmod(mode)
         draft.replace(target)
-    finally:
-        draft.unlink(missing_ok=True)
 
 
 def _overwrite(path: Path, data: bytes) -> None:
@@ -173,16 +151,36 @@ def _write_in_place(path: Path, data: bytes) -> None:
         file.truncate()
 
 
-def _remove_abandoned_drafts(folder: Path, host: str) -> None:
-    """Remove what killed saves left; being unable to must not fail this save."""
-    with suppress(OSError), os.scandir(folder) as entries:
-        for entry in islice(entries, MAX_SCANNED_FILES):
-            if not (draft := _DRAFT.fullmatch(entry.name)):
-                continue
+@contextmanager
+def _draft_in(folder: Path) -> Iterator[Path]:
+    """Yield a name for a draft. Failing to remove older ones does not fail a save."""
+    host = f"{crc32(platform.node().encode()):08x}"
+    draft = folder / f".p2pkit-{host}-{os.getpid()}-{os.urandom(6).hex()}.part"
+    is_only_draft = True
+    with suppress(OSError):
+        try:
+            (folder / _SAVING).touch(exist_ok=False)
+        except FileExistsError:
+            is_only_draft = _remove_abandoned_drafts(folder, host)
+    try:
+        yield draft
+    finally:
+        draft.unlink(missing_ok=True)
+        if is_only_draft:
             with suppress(OSError):
-                is_old = time.time() - entry.stat().st_mtime > MAX_DRAFT_AGE_S
-                if is_old or (draft["host"] == host and _has_ended(int(draft["pid"]))):
-                    os.unlink(entry)
+                (folder / _SAVING).unlink()
+
+
+def _remove_abandoned_drafts(folder: Path, host: str) -> bool:
+    """Remove what killed saves left, and return whether no draft remains."""
+    drafts = list(filter(None, map(_DRAFT.fullmatch, os.listdir(folder))))
+    for draft in drafts:
+        path = folder / draft[0]
+        with suppress(OSError):
+            is_old = time.time() - path.stat().st_mtime > MAX_DRAFT_AGE_S
+            if is_old or (draft["host"] == host and _has_ended(int(draft["pid"]))):
+                path.unlink()
+    return not any((folder / draft[0]).exists() for draft in drafts)
 
 
 def _has_ended(pid: int) -> bool:

@@ -11,7 +11,10 @@ from pathlib import Path
 
 import pytest
 
+from p2pkit.cluster.backup import BackupError, SavedState, read_backup, write_backup
+from p2pkit.core import CaptureError
 from p2pkit.core._files import decode_text, file_lock, replace_file, save_file
+from p2pkit.observe.capture.packets import Packets, reserved
 
 posix = pytest.mark.skipif(os.name == "nt", reason="needs POSIX files")
 
@@ -134,6 +137,33 @@ def test_saving_has_the_effect_of_an_ordinary_write(folder, prepare, data):
 
 
 @posix
+def test_a_read_only_backup_is_not_replaced(folder):
+    disks = [SavedState("n0", ("127.0.0.1", 1), b"old")]
+    write_backup(folder, dict, disks, overwrite=False)
+    (folder / "backup.json").chmod(0o444)
+    disks = [SavedState("n0", ("127.0.0.1", 1), b"new")]
+
+    with pytest.raises(BackupError, match="Permission denied"):
+        write_backup(folder, dict, disks, overwrite=True)
+
+    assert [disk.data for disk in read_backup(folder, dict)] == [b"old"]
+
+
+@posix
+@pytest.mark.parametrize("name", ["a.pcapng", "a.json"])
+def test_a_capture_does_not_start_over_a_read_only_file(folder, name):
+    (folder / name).touch(0o444)
+
+    with (
+        pytest.raises(CaptureError, match=f"{name} cannot be written"),
+        reserved(Packets(folder / "a.pcapng"), overwrite=True),
+    ):
+        pass
+
+    assert os.listdir(folder) == [name]
+
+
+@posix
 def test_saving_keeps_the_owner(tmp_path):
     path = tmp_path / "file"
     path.write_bytes(b"old")
@@ -205,11 +235,23 @@ def test_a_failed_write_in_place_restores_the_file(tmp_path, old):
 def test_the_drafts_of_killed_saves_do_not_pile_up(tmp_path):
     for name in "ab":
         assert save_in_child(tmp_path / name, "SIG_DFL", 200).returncode < 0
-        assert [file.suffix for file in tmp_path.iterdir()] == [".part"]
+        assert len(list(tmp_path.glob(".*.part"))) == 1
 
     save_file(tmp_path / "c", b"")
 
     assert os.listdir(tmp_path) == ["c"]
+
+
+def test_saving_does_not_list_the_folder(tmp_path):
+    listed = []
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(os, "listdir", listed.append)
+        patch.setattr(os, "scandir", listed.append)
+        for name in "aab":
+            save_file(tmp_path / name, b"")
+
+    assert (listed, sorted(os.listdir(tmp_path))) == ([], ["a", "b"])
 
 
 def test_the_draft_of_another_host_is_removed_once_it_is_old(tmp_path):
@@ -217,6 +259,7 @@ def test_the_draft_of_another_host_is_removed_once_it_is_old(tmp_path):
     download = tmp_path / ".video.part"
     draft.touch()
     download.touch()
+    (tmp_path / ".p2pkit-saving").touch()
     save_file(tmp_path / "file", b"")
     assert draft.exists()
 

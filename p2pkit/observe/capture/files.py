@@ -20,7 +20,8 @@ import numpy as np
 from numpy.typing import NDArray
 
 from p2pkit.core import CaptureError
-from p2pkit.core._files import archive_format, user_path
+from p2pkit.core._files import user_path
+from p2pkit.observe._archives import archive_format
 from p2pkit.observe.capture.contents import read_contents
 from p2pkit.observe.capture.pcapng import (
     INTERFACE,

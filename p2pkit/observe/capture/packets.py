@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, Self, cast, overload
 import msgspec
 
 from p2pkit.core import CaptureError, Codec, Counters, validate
-from p2pkit.core._files import decode_text, save_file, user_path
+from p2pkit.core._files import decode_text, require_writable, save_file, user_path
 from p2pkit.core.errors import os_errors_as
 from p2pkit.core.libraries import install_line
 from p2pkit.observe.capture.balance import Balance
@@ -612,7 +612,6 @@ def spare_old_file(packets: Packets) -> Path:
     """Return the file to record into: a draft, if the path holds an old capture."""
     path = packets.path
     if path.is_file() and path.stat().st_size:
-        path.open("ab").close()  # raises if it is read-only
         packets._replaces = path
         draft = f"{path.stem}.{os.urandom(4).hex()}{path.suffix}"
         folder = path.resolve().parent
@@ -677,6 +676,9 @@ def reserved(packets: Packets, *, overwrite: bool) -> Iterator[None]:
     """
     path = packets.path
     require_free_path(path, overwrite=overwrite)
+    for file in path, metadata_path(path):
+        with os_errors_as(CaptureError, f"{file} cannot be written"):
+            require_writable(file)
     with os_errors_as(CaptureError, f"{path} cannot be written"):
         path.parent.mkdir(parents=True, exist_ok=True)
         is_new = not os.path.lexists(path)
