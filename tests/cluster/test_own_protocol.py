@@ -274,7 +274,7 @@ def test_unpicklable_protocol_class_is_reported():
     class Locked(Greeter):
         numbers = (number for number in [1])
 
-    with pytest.raises(ClusterError, match=r"Locked\.numbers.* in Locked\.__init__"):
+    with pytest.raises(ClusterError, match=r"Locked\.numbers.* or in __init__"):
         Cluster(Locked, 2).start()
 
 
