@@ -16,6 +16,7 @@ from p2pkit.cluster.control.in_flight import in_flight, wait_for_send
 from p2pkit.cluster.control.journal import decimal_steps
 from p2pkit.core import LocalProtocolError, RequestTimeout
 from p2pkit.core.message import explain
+from p2pkit.protocols.wording import listed
 from p2pkit.scenes.as_python import as_python
 from p2pkit.scenes.slides import DrawnSlide
 from p2pkit.view.sessions import guides, panels, recording
@@ -71,8 +72,17 @@ class Kill(Change, frozen=True):
     node: Name
 
     def apply(self, desk: Controller) -> str:
-        desk.cluster.kill(_validate_name(desk, self.node))
-        return f"Killed {self.node}."
+        had_churn = desk.churn_control.per_minute
+        restarted = desk.churn_control.kill(desk.index(self.node))
+        text = f"Killed {self.node}.{_restarted_text(restarted)}"
+        if had_churn and not desk.churn_control.per_minute:
+            text += " Churn has ended, since too few nodes are left."
+        return text
+
+
+def _restarted_text(names: list[str]) -> str:
+    """Return a further sentence on the nodes that are back from churn, if any."""
+    return f" Restarted {listed(names)}, which churn had taken down." if names else ""
 
 
 class Restart(Change, frozen=True):
@@ -259,6 +269,8 @@ class Heal(Change, frozen=True):
             text = "No partition or link needed healing."
         if loss := desk.state()["loss"]:
             text += f" The packet loss of {loss:.0%} goes on: set it under Network."
+        if rate := desk.churn_control.per_minute:
+            text += f" Churn goes on at {rate:g} nodes a minute: set it under Network."
         return text
 
 
@@ -314,8 +326,10 @@ class Churn(Change, frozen=True):
     value: Annotated[float, msgspec.Meta(ge=0, le=600)]
 
     def apply(self, desk: Controller) -> str:
-        desk.churn_control.set(self.value)
-        return f"Set churn to {self.value:g} nodes a minute."
+        restarted = desk.churn_control.set(self.value)
+        return (
+            f"Set churn to {self.value:g} nodes a minute.{_restarted_text(restarted)}"
+        )
 
 
 class Drop(Change, frozen=True):

@@ -232,17 +232,42 @@ class ChurnControl:
         """The number of nodes that leave per minute."""
         return self._settings[-1].per_minute
 
-    def set(self, per_minute: float) -> None:
-        """Set how many nodes leave per minute; 0 restarts the nodes that left."""
-        cluster = self._cluster
+    def set(self, per_minute: float) -> list[str]:
+        """Set how many nodes leave per minute; restart and return those that left."""
         with self._lock:
-            if (last := self._settings[-1]).churn is not None:
-                last.churn.stop()
-                self._settings.append(_ChurnSetting(cluster.journal.count))
-                if away := [i for i in last.nodes if cluster[i].state == "dead"]:
-                    cluster.restart(away)
+            restarted = self._stop_churn()
             if per_minute:
                 self._start_churn(per_minute)
+        return restarted
+
+    def kill(self, index: int) -> list[str]:
+        """Kill a node that churn must not bring back; return the nodes restarted.
+
+        The nodes of a running churn are fixed, so it starts anew without this one. It
+        ends if too few are left.
+        """
+        cluster = self._cluster
+        with self._lock:
+            last = self._settings[-1]
+            cluster.kill(cluster[index].name)
+            if index not in last.nodes:
+                return []
+            restarted = self._stop_churn(stays_dead=index)
+            if len(cluster.alive) > STABLE_NODES:
+                self._start_churn(last.per_minute)
+        return restarted
+
+    def _stop_churn(self, stays_dead: int | None = None) -> list[str]:
+        cluster = self._cluster
+        last = self._settings[-1]
+        if last.churn is None:
+            return []
+        last.churn.stop()
+        self._settings.append(_ChurnSetting(cluster.journal.count))
+        away = [i for i in last.nodes if i != stays_dead and cluster[i].state == "dead"]
+        if away:
+            cluster.restart(away)
+        return [cluster[i].name for i in away]
 
     def rewind_to(self, count: int) -> None:
         """Restore the setting that applied after `count` calls in the journal."""

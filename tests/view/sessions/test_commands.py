@@ -2,6 +2,7 @@
 
 import json
 import queue
+import re
 import threading
 
 import pytest
@@ -165,6 +166,29 @@ def test_churn_stops_and_restarts_nodes(do, cluster):
     assert len(cluster.alive) == 6
     cluster.advance(20)
     assert len(cluster.alive) == 6
+
+
+def test_churn_does_not_restart_a_node_that_the_user_has_killed(do, cluster):
+    do("churn", value=60)
+    do("kill", node="n04")
+    assert not any(cluster.advance(1) or cluster[4].state != "dead" for _ in range(30))
+    assert "Churn goes on at 60 nodes a minute" in do("heal")["said"]
+    away = [node.name for node in cluster if node.state == "dead"]
+    away.remove("n04")
+
+    said = do("churn", value=0)["said"]
+
+    assert away
+    assert re.findall(r"n\d\d", said) == away
+    assert [node.name for node in cluster if node.state == "dead"] == ["n04"]
+
+
+def test_churn_ends_when_the_user_has_killed_all_of_its_nodes(do):
+    do("churn", value=1)
+    *_, said = (do("kill", node=f"n0{index}")["said"] for index in range(2, 6))
+
+    assert "Churn has ended" in said
+    assert do.about["churn"] == 0
 
 
 def test_undo_restores_the_cluster_and_the_controls(do, cluster):
