@@ -244,6 +244,8 @@ class Scene:
     protocol: type[Any] | None = None
     # Whether the view shows the meters of an attack before the first attacker joins
     meters: bool = False
+    # Repeats the setup for nodes that have restarted, if the protocol does not save it
+    _after_restart: Callable[[Sequence[Actor]], Script] | None = None
 
     def options_for(self, nodes: int) -> Mapping[str, Any]:
         """Return the keyword arguments of a cluster of this size."""

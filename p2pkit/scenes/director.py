@@ -9,7 +9,7 @@ from __future__ import annotations
 import inspect
 import threading
 from collections import deque
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import Future
 from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple
@@ -31,7 +31,7 @@ from p2pkit.core import (
     Record,
     brief,
 )
-from p2pkit.core.description import Script, Stage
+from p2pkit.core.description import Actor, Script, Stage
 from p2pkit.core.driver import seeded
 from p2pkit.core.guide import Guide
 from p2pkit.core.trace_losses import IncompleteTrace
@@ -49,6 +49,9 @@ if TYPE_CHECKING:
 
 MAX_OUTCOMES = 100
 """Maximum recent results of actions and workload operations that are kept."""
+
+_RESTART_POLL_S = 0.25
+"""Time between two checks for restarted nodes, in a scene that sets them up again."""
 
 _MAX_SETTING_CHARS = 24
 """A longer value, such as a public key, is left out of a scene's heading."""
@@ -279,6 +282,9 @@ class Director:
                 stage = self._stage("setup")
                 begun = self._run_script("setup", "setup", stage, scene.setup(stage))
             self._wait(begun, "the setup of the scene")
+        if scene._after_restart is not None:
+            restarts = {record.index: record.restarts for record in self._run.records}
+            self._set_up_restarted(scene._after_restart, restarts)
         if scene.workload is not None:
             self.has_workload = True
             self._tick(scene.workload)
@@ -335,6 +341,28 @@ class Director:
                 script = _run_round(workload, stage)
                 begun = self._run_script("workload", "workload", stage, script)
                 begun.add_done_callback(ended)
+
+    def _set_up_restarted(
+        self, setup: Callable[[Sequence[Actor]], Script], restarts: dict[int, int]
+    ) -> None:
+        """Keep running `setup` for the nodes whose count in `restarts` is outdated."""
+        carrier = self._run.carrier
+        with carrier.lock:
+            if self._run.watching.is_closed:
+                return
+            again = partial(self._set_up_restarted, setup, restarts)
+            carrier.call_at(carrier.now() + _RESTART_POLL_S, again)
+            restarted = {
+                record.index: record.restarts
+                for record in self._run.records
+                if record.state == "alive"
+                and record.restarts != restarts.get(record.index, 0)
+            }
+            if restarted:
+                restarts.update(restarted)
+                stage = self._stage("setup")
+                script = setup([stage[index] for index in restarted])
+                self._run_script("setup", "setup", stage, script)
 
     def _wait(self, begun: Future[Outcome], what: str) -> str:
         outcome: Outcome = self._run.hosts.result(begun, what, 2 * CALL_TIMEOUT_S)

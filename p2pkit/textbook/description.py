@@ -462,6 +462,7 @@ _SEARCH_SCENE = Scene(
     period_s=4.0,
     concurrency=1,
     latency_s=0.15,
+    _after_restart=scripts.share_songs,
 )
 
 FLOODING = Description(

@@ -80,6 +80,24 @@ def test_heal_says_that_packet_loss_goes_on():
         assert "loss of 30% goes on" in user.do("heal")["said"]
 
 
+def test_a_restarted_node_of_the_textbook_shares_its_song_again():
+    with using("textbook-flooding", 8) as user:
+        user.pause_workload()
+        user.do("restart", node="n01")
+        user.wait(1)
+        assert "from n01" in user.act("search", "n03", words="birch", ttl="7")
+
+
+def test_the_headline_explains_an_estimate_below_every_value():
+    with using("averaging") as user:
+        user.pause_workload()
+        user.act("hold", "n03", value="1000")
+        user.do("partition", nodes=["n00", "n01", "n02", "n03"])
+        played = follow(CommandRunner(user.cluster), "hold", value="50")
+        assert user.looks["n00"].color < 0
+        assert "part of the sum across the partition" in played["sentence"]
+
+
 @pytest.mark.slow
 def test_bittorrent_keeps_a_strategy_and_lets_restarted_nodes_download():
     with using("bittorrent") as user:

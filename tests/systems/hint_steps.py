@@ -255,7 +255,7 @@ def _(user):
 @hints("anti-entropy", "Pause the workload, put", "Partition the network")
 def _(user):
     user.pause_workload()
-    assert "all replicas agree" in user.act("put", "n03")
+    assert re.search("all replicas agree after [2-9] rounds", user.act("put", "n03"))
     user.do("partition", nodes=FAR_SIDE)
     for node in ("n00", "n11"):
         assert "on its side" in user.act("put", node, value=node)
@@ -267,9 +267,11 @@ def _(user):
 @hints("averaging", "Pause the workload, have one", "Partition the network")
 def _(user):
     user.pause_workload()
-    user.act("hold", "n03", value="1000")
+    said = user.act("hold", "n03", value="1000")
     mean = sum(one.inspect()["own"] for one in user.cluster) / 16
-    assert user.looks["n05"].color == pytest.approx(mean, abs=0.5)
+    is_exact = user.looks["n05"].color == pytest.approx(mean, abs=1)
+    assert is_exact != (f"average {mean:.1f}, but" in said)
+    assert is_exact or any(record.restarts for record in user.cluster.run.records)
     user.do("partition", nodes=FAR_SIDE)
     assert "on its side" in user.act("hold", "n11", value="1000")
     assert user.looks["n08"].color > user.looks["n05"].color + 100

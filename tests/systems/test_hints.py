@@ -24,3 +24,18 @@ def test_hints_can_be_carried_out(scene):
             assert hint.startswith(beginning)
         user.wait(1)
         steps(user)
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("scene", STEPS)
+def test_hints_can_be_carried_out_after_churn_a_restart_and_heal(scene):
+    _, steps = STEPS[scene]
+    with using(scene) as user:
+        user.do("churn", value=60)
+        user.wait(40)
+        user.do("churn", value=0)
+        for node in ("n00", "n03"):  # churn spares the first, which is often a server
+            user.do("restart", node=node)
+        user.do("heal")
+        user.wait(30)
+        steps(user)

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 from dataclasses import replace
+from math import ceil
 
 from p2pkit.core.description import (
     SAMPLE_WORDS,
@@ -20,6 +21,7 @@ from p2pkit.protocols.anti_entropy.store import latest
 from p2pkit.protocols.scripts import BASE_CONTRACT, await_agreement, on_its_side
 from p2pkit.protocols.spread_drawing import arrival, latest_spread
 from p2pkit.protocols.useful import of_class
+from p2pkit.protocols.wording import counted
 
 FRESH = "fresh replica (squares: its keys)"
 STALE = "stale: lacks a later write"
@@ -29,8 +31,7 @@ MAX_CELLS = 16
 def put(node: Actor, key: str = "color", value: str = "blue") -> Script:
     """Write a value at this node and wait until every replica has it."""
     yield node.put(key.encode(), value.encode())
-    yield from _converge(node, key)
-    return f"{node} set {key} to {value!r}, and all replicas{on_its_side(node)} agree."
+    return f"{node} set {key} to {value!r}, and {(yield from _converge(node, key))}."
 
 
 def get(node: Actor, key: str = "color") -> Script:
@@ -44,14 +45,18 @@ def get(node: Actor, key: str = "color") -> Script:
 def delete(node: Actor, key: str = "color") -> Script:
     """Delete a key; a tombstone spreads in its place."""
     yield node.delete(key.encode())
-    yield from _converge(node, key)
-    return f"{node} deleted {key}, and all replicas{on_its_side(node)} agree."
+    return f"{node} deleted {key}, and {(yield from _converge(node, key))}."
 
 
 def _converge(node: Actor, key: str) -> Script:
+    """Wait until the replicas agree on a key; return a clause on how long that took."""
+    stage = node.stage
+    began_s = stage.now()
     yield from await_agreement(
-        node.stage, key, lambda replica: replica.get(key.encode()), node
+        stage, key, lambda replica: replica.get(key.encode()), node
     )
+    rounds = counted(ceil((stage.now() - began_s) / stage.config.round_s), "round")
+    return f"all replicas{on_its_side(node)} agree after {rounds}"
 
 
 def _look(node: AntiEntropy) -> Look:
@@ -112,8 +117,8 @@ DESCRIPTIONS = {
         summary="Each round, every node compares its replica with a random peer's and "
         "they exchange what differs, so a write reaches all in O(log n) rounds.",
         hints=(
-            "Pause the workload, put a value, and count the rounds until all replicas "
-            "agree.",
+            "Pause the workload, put a value, and see after how many rounds all "
+            "replicas agree.",
             "Partition the network, write the same key on both sides, then heal it.",
         ),
         actions=(put, get, delete),

@@ -1,6 +1,7 @@
 """Gossip averaging: actions, scene and tables, see `core.description`."""
 
 from collections.abc import Iterator
+from statistics import fmean
 
 from p2pkit.core.description import (
     Actor,
@@ -19,6 +20,9 @@ from p2pkit.protocols.scripts import on_its_side, require_between
 
 TOLERANCE = 0.5
 """Maximum difference between estimates that count as converged."""
+
+TIMEOUT_S = 60.0
+"""Maximum time for the estimates of all nodes to converge."""
 
 
 def hold(node: Actor, value: float = 100.0) -> Script:
@@ -40,8 +44,28 @@ def _converge(node: Actor) -> Script:
         estimates = yield [peer.estimate() for peer in stage.side_of(node)]
         return estimates if max(estimates) - min(estimates) <= TOLERANCE else None
 
-    estimates = yield from stage.until(converged, "the estimates to converge", 60)
-    return f"all{on_its_side(node)} estimate a mean near {estimates[0]:.1f}"
+    what = "the estimates to converge"
+    timeout_s = TIMEOUT_S
+    if on_its_side(node):  # the smaller a side, the more of its offers get no answer
+        what += " on its side, whose offers to the other side are lost"
+        timeout_s *= len(stage.alive) / max(len(stage.side_of(node)), 1)
+    estimates = yield from stage.until(converged, what, round(timeout_s))
+    text = f"all{on_its_side(node)} estimate a mean near {estimates[0]:.1f}"
+    states = yield [peer.inspect() for peer in stage.side_of(node)]
+    mean = fmean(state["own"] for state in states)
+    if abs(estimates[0] - mean) <= 2 * TOLERANCE:
+        return text
+    return f"{text}. Their own values average {mean:.1f}, but {_why_shifted(node)}"
+
+
+def _why_shifted(node: Actor) -> str:
+    """Return why the estimates of a node's side do not add up to its values."""
+    stage = node.stage
+    if on_its_side(node):
+        return "earlier exchanges moved part of the sum across the partition"
+    if len(stage.alive) < len(stage.seats):
+        return "earlier exchanges moved part of the sum to or from nodes that are down"
+    return "exchanges that were cut off halfway have changed the sum"
 
 
 def _look(node: PairwiseAveraging | PushSum) -> Look:
@@ -60,7 +84,8 @@ _PAIRWISE = Description(
     "every estimate converges to the mean of all values.",
     hints=(
         "Pause the workload, have one node hold 1000, and watch the estimates follow.",
-        "Partition the network: each side converges to a mean of its own.",
+        "Partition the network, and have another node hold 1000: only the estimates "
+        "on its side follow.",
     ),
     actions=(hold,),
     scene=Scene(

@@ -110,7 +110,7 @@ _FLOODSUB = Description(
     summary="Publish/subscribe by flooding: every subscriber forwards each new "
     "message to all neighbors that subscribe to its topic.",
     hints=(
-        "Publish a message and count how many copies each node receives.",
+        "Publish a message, and see how many of its copies are waste.",
         "Unsubscribe a node: it no longer forwards the topic either.",
     ),
     actions=(publish, subscribe, unsubscribe),

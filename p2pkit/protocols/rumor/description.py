@@ -89,8 +89,8 @@ DESCRIPTIONS = {
         summary="Nodes push a hot rumor to random peers and lose interest after k "
         "peers in a row already knew it, so a few nodes may never hear it.",
         hints=(
-            "Publish a rumor and see how many nodes it misses.",
-            "Add 30 % packet loss, publish again, and compare how long it took.",
+            "Publish a rumor, and write down its reach and the time that it took.",
+            "Add 30 % packet loss, publish again, and compare with your notes.",
         ),
         actions=(publish,),
         scene=Scene(random_workload(publish), period_s=2.0, concurrency=1, nodes=24),

@@ -1,6 +1,6 @@
 """SWIM and Serf: actions, scene and tables, see `core.description`."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from ipaddress import ip_address
 
@@ -63,8 +63,8 @@ def query(node: Actor, name: str = "uptime") -> Script:
     return f"{node} asked {name!r}; {len(responses)} members responded."
 
 
-def _answer_queries(stage: Stage) -> Script:
-    yield [node.answer("uptime", b"up") for node in stage.alive]
+def _answer_queries(nodes: Sequence[Actor]) -> Script:
+    yield [node.answer("uptime", b"up") for node in nodes]
 
 
 def _probe_or_crash(stage: Stage) -> Script:
@@ -206,7 +206,8 @@ _SWIM = Description(
     "others to probe if it gets no answer, and gossips suspicions.",
     hints=(
         "Select a node and watch a killed member go from alive to suspect to dead.",
-        "Cut one link: indirect probes keep both of its ends alive.",
+        "Cut one link, and select one of its ends: it still lists the other as alive, "
+        "because other members probe that one for it.",
         "Freeze a node for two seconds: it refutes the suspicion.",
     ),
     actions=(ping,),
@@ -235,16 +236,17 @@ DESCRIPTIONS = {
         "within a few rounds.",
         hints=(
             "Pause the workload, publish an event, and watch it spread.",
-            "Kill a member, then run a query and count the responses.",
+            "Kill a member, select another, and run a query: one response is missing.",
         ),
         actions=(publish, query, ping),
         scene=Scene(
             random_workload(publish),
-            _answer_queries,
+            lambda stage: _answer_queries(stage.alive),
             period_s=3.0,
             nodes=12,
             latency_s=0.1,
             options={"gossip_s": 0.5, "gossip_nodes": 2},
+            _after_restart=_answer_queries,
         ),
         drawing=Drawing(
             _serf_look,

@@ -8,7 +8,7 @@ const NODE_COMMANDS = {
   kill: ["Kill", "End it abruptly", ["alive", "paused"]],
   pause: ["Freeze", "It keeps its state, and neither receives nor sends", ["alive"]],
   resume: ["Resume", "Let it continue", ["paused"]],
-  restart: ["Restart", "Start it again with its saved state", ["alive", "dead"]],
+  restart: ["Restart", "Start it again; it forgets whatever its protocol does not save", ["alive", "dead"]],
 };
 
 class Panel {

@@ -1,6 +1,6 @@
 """eDonkey: actions, scene and tables, see `core.description`."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from p2pkit.core.description import (
@@ -63,13 +63,24 @@ def download(node: Actor, words: str = "birch") -> Script:
 
 def set_firewalled(node: Actor, firewalled: bool = True) -> Script:
     """Refuse or accept incoming connections, and log in again."""
+    node.stage.memory.setdefault("firewalled", {})[node.index] = firewalled
     number = yield node.set_firewalled(firewalled)
     return f"The server gave {node} the id {number}."
 
 
+def _is_firewalled(node: Actor) -> bool:
+    """Return the user's choice for a node; by default, every fourth peer has one."""
+    choices: dict[int, bool] = node.stage.memory.get("firewalled", {})
+    return choices.get(node.index, node.index > 0 and node.index % 4 == 0)
+
+
+def _raise_firewalls(nodes: Sequence[Actor]) -> Script:
+    yield [node.set_firewalled() for node in nodes if _is_firewalled(node)]
+
+
 def _setup(stage: Stage) -> Script:
     peers = stage.alive[1:]
-    yield [peer.set_firewalled() for peer in peers if peer.index % 4 == 0]
+    yield from _raise_firewalls(peers)
     yield [peer.share(_song(peer), _content(_song(peer))) for peer in peers]
 
 
@@ -172,6 +183,7 @@ _PEER = Description(
         latency_s=0.05,
         nodes=12,
         min_nodes=3,
+        _after_restart=_raise_firewalls,
         options={
             "part_bytes": PART_BYTES,
             "credit_bytes": PART_BYTES,
