@@ -82,8 +82,8 @@ class Predict:
         if tolerance is None:
             tolerance = 0 if self.choices else abs(float(self._answer)) / 10
         self._limits = _limits(self._answer, tolerance)
-        evidence = "" if show is None else output.as_html(show)
-        self._explanation = evidence + output.markdown(inspect.cleandoc(explanation))
+        self._evidence = "" if show is None else output.as_html(show)
+        self._explanation = output.markdown(inspect.cleandoc(explanation))
 
     def __repr__(self) -> str:
         return f"Predict: {self.question}"
@@ -114,6 +114,7 @@ class Predict:
             field.on_msg(lambda *_: button.click())  # its only message is Enter
             controls = [widgets.HBox([field, widgets.Label(self.unit), button])]
         below = output.html_widget().add_class("p2pkit-answer")
+        is_outdated = saved and saved.get("result", self.result) != self.result
 
         def reveal(_: object = None) -> None:
             guess = field.value if self.choices else self._number(field.value)
@@ -122,9 +123,12 @@ class Predict:
                 mark = _mark(guess, self._answer, self._limits)
                 typed = field.value.strip().removesuffix(self.unit).strip()
                 shown = guess if self.choices else f"{typed} {self.unit}".strip()
+                state = {"guess": field.value, "mark": mark, "result": self.result}
                 below.value = self._answer_html(escape(str(shown)), mark)
+                if is_outdated and saved["guess"] == field.value:
+                    state = saved
+                    below.value = self._outdated_html(escape(str(shown)), saved)
                 still = self._question_html() + below.value
-                state = {"guess": field.value, "mark": mark}
                 keep(state, output.with_border("predict", still))
                 _update_scores()
             elif self.choices:
@@ -185,7 +189,18 @@ class Predict:
         result = f"Result: <b>{escape(self.result)}</b>"
         if guess is not None:
             result = f"Your guess: <b>{guess}</b><br>{result}<br>That is <b>{mark}</b>."
-        return f"<p>{result}</p>{self._explanation}"
+        return f"<p>{result}</p>{self._evidence}{self._explanation}"
+
+    def _outdated_html(self, guess: str, saved: Mapping[str, str]) -> str:
+        """Return the verdict on a guess that was marked against another result."""
+        verdict = (
+            f"<p>Your guess: <b>{guess}</b><br>"
+            f"Result when you guessed: <b>{escape(saved['result'])}</b><br>"
+            f"That was <b>{escape(saved['mark'])}</b>.</p>"
+            f"<p>The cells above now give: <b>{escape(self.result)}</b></p>"
+        )
+        # The explanation of one choice would contradict the evidence for another.
+        return verdict + self._evidence + ("" if self.choices else self._explanation)
 
     def _number(self, typed: str) -> float | None:
         """Return a guess's value, or None. A comma groups digits or marks decimals."""

@@ -217,6 +217,22 @@ def test_a_saved_guess_that_is_no_longer_a_choice_is_forgotten():
     assert kept == [None]
 
 
+def test_a_guess_keeps_its_mark_when_an_edit_changes_the_result():
+    kept = [{"guess": "More"}]
+
+    def run(has_more):
+        predict = Predict("Which?", {"More": has_more, "Fewer": not has_more}, "Why.")
+        widget = predict._widget(kept[-1], lambda state, _: kept.append(state))
+        return widget.children[-1].value
+
+    first, edited, restored = run(True), run(False), run(True)
+
+    assert [state["mark"] for state in kept[1:]] == ["right"] * 3
+    assert "now give: <b>Fewer</b>" in edited
+    assert "Why." not in edited
+    assert "Why." in first == restored
+
+
 def test_keystrokes_that_arrive_after_the_click_are_part_of_the_guess():
     _, row, below = Predict("How many?", 42, "").widget().children
     field, _, button = row.children
