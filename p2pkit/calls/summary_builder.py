@@ -266,7 +266,10 @@ class SummaryBuilder:
         """Return whether a message is a duplicate, an unneeded request or its reply."""
         if self.is_copy(call_message):
             informed = self._broadcasts.informed.get(call_message.target)
-            was_informed = informed and informed.at_s <= message.arrived_s < inf
+            # A copy in flight is a duplicate for certain if it was sent too late.
+            has_arrived = message.arrived_s < inf
+            due_s = message.arrived_s if has_arrived else call_message.at_s
+            was_informed = informed and informed.at_s <= due_s
             return bool(was_informed) and message not in self._broadcasts.firsts
         if call_message.kind in self._requests:
             step = self.steps.get(message)

@@ -37,6 +37,7 @@ STORM = (
     "Does each node drop a message that it has seen before?"
 )
 
+_LOCATION = re.compile(r", in \S+ at line \d+.*")
 _ADDRESS = re.compile(r"(\d+\.\d+\.\d+\.\d+):(\d+)")
 
 
@@ -210,6 +211,8 @@ def main_clause(error: str) -> str:
     error = " ".join(error.split())
     if len(error) > MAX_ERROR_CHARS:
         error = error.rsplit(": ", 1)[0]
+    if location := _LOCATION.search(error):  # of a crash; useless without its number
+        return _cut(error[: location.start()], MAX_ERROR_CHARS) + location[0]
     return _cut(error, MAX_ERROR_CHARS)
 
 

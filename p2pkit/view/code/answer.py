@@ -44,6 +44,11 @@ def _outcome(operation: DrawnOperation) -> str:
     return "an error" if summary.error else summary.result or "nothing"
 
 
+def _is_unfinished(operation: DrawnOperation) -> bool:
+    summary = operation.summary
+    return summary.took_s is None and not summary.is_complete and not summary.error
+
+
 def headline(original: Side, edited: Side) -> str:
     """Return the weightiest differences between two outcomes; empty if none."""
     if (stop := edited.stop_reason) and stop != original.stop_reason:
@@ -62,7 +67,11 @@ def headline(original: Side, edited: Side) -> str:
 
 
 def _operation_changes(old: DrawnOperation, new: DrawnOperation) -> Iterator[str]:
-    if _outcome(old) != _outcome(new):
+    if _is_unfinished(new) and not _is_unfinished(old):
+        yield "has not returned when the run is stopped"
+    elif _is_unfinished(old) and not _is_unfinished(new):
+        yield f"now returns {_outcome(new)}"
+    elif _outcome(old) != _outcome(new):
         yield f"returns {_outcome(new)} instead of {_outcome(old)}"
     if old.summary.reached != new.summary.reached:
         nodes = counted(new.summary.reached, "node")
@@ -73,7 +82,8 @@ def _operation_changes(old: DrawnOperation, new: DrawnOperation) -> Iterator[str
     elif old.summary.cost.wire_bytes != new.summary.cost.wire_bytes:
         size = counted(new.summary.cost.wire_bytes, "byte")
         yield f"costs {size} instead of {old.summary.cost.wire_bytes:,}"
-    if _change(old.took_s, new.took_s) > NOTABLE_SHARE:
+    have_ended = not (_is_unfinished(old) or _is_unfinished(new))
+    if have_ended and _change(old.took_s, new.took_s) > NOTABLE_SHARE:
         took = duration_text(new.took_s)
         yield f"takes {took} instead of {duration_text(old.took_s)}"
 
