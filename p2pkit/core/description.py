@@ -245,7 +245,9 @@ class Scene:
     # Whether the view shows the meters of an attack before the first attacker joins
     meters: bool = False
     # Repeats the setup for nodes that have restarted, if the protocol does not save it
-    _after_restart: Callable[[Sequence[Actor]], Script] | None = None
+    _after_restart: Callable[[Sequence[Actor]], Script] | None = field(
+        default=None, kw_only=True
+    )
 
     def options_for(self, nodes: int) -> Mapping[str, Any]:
         """Return the keyword arguments of a cluster of this size."""
