@@ -11,6 +11,7 @@ from p2pkit.observe.frames import HUES, Note
 from p2pkit.protocols.wording import counted, listed
 from p2pkit.view.model.layout import Positions, evened_out, places
 from p2pkit.view.model.picture import (
+    ATTACKER_COLOR,
     MAX_LINES,
     ROLE_COLORS,
     STATE_COLORS,
@@ -44,6 +45,19 @@ OUTSIDER_PLACE = -1.0, -1.0
 NODE_COLORS = ROLE_COLORS | {"useful": HUES["blue"], "lost": IDLE_COLOR}
 """The color of a node, by the role of the message that reached it."""
 
+FILL_LEGEND = (
+    Swatch("dot", NODE_COLORS["useful"], "reached"),
+    Swatch("dot", NODE_COLORS["wasted"], "reached needlessly"),
+    Swatch("dot", NODE_COLORS["other"], "reached off the route"),
+    Swatch("dot", IDLE_COLOR, "not reached"),
+)
+
+SPARE_COLORS = {
+    CALLER_COLOR: (HUES["pink"], HUES["purple"]),
+    ROLE_COLORS["result"]: (HUES["cyan"], HUES["blue"]),
+}
+"""What replaces the color of an end's ring, if the protocol gives that to nodes."""
+
 MEANINGS: dict[str, dict[Role, str]] = {
     "copies": {"useful": "route: new copy", "wasted": "copy seen before"},
     "requests": {"useful": "request", "wasted": "unneeded request"},
@@ -71,8 +85,9 @@ class Arrow(NamedTuple):
 class Route(NamedTuple):
     """What is drawn of a summary on the overlay.
 
-    `fills` has the color of each node that took part. Those in `ends`, the caller and
-    the finders, stand out. `note` says what is left out. `outsider` names an origin
+    `fills` has the color of each node that took part, for a picture whose protocol
+    colors no node. Those in `ends`, the caller and the finders, have a ring. `named`
+    begins with the caller. `note` says what is left out. `outsider` names an origin
     that is no node, which is drawn in a corner.
     """
 
@@ -83,6 +98,8 @@ class Route(NamedTuple):
     legend: list[Swatch]
     note: str
     outsider: str
+    fill_legend: tuple[Swatch, ...] = FILL_LEGEND
+    spare_colors: Mapping[str, tuple[str, ...]] = SPARE_COLORS
 
 
 def layout_beside_figure(layout: str | None, graph: Any) -> str | Positions | None:
@@ -213,8 +230,11 @@ def with_route(picture: Picture, route: Route) -> Picture:
         )
         for arrow in sorted(arrows, key=lambda arrow: (arrow.leads, arrow.number))
     ]
-    has_state = picture.scene is not None and not picture.scene.legend.is_of_operation
-    dots = tuple(_marked(dot, route, keeps_color=has_state) for dot in picture.dots)
+    if _has_own_colors(picture, route):
+        route = _with_rings_only(route, picture.legend)
+    else:
+        picture, route = _with_fills(picture, route)
+    dots = tuple(_marked(dot, route) for dot in picture.dots)
     if len(dots) > MAX_NODES_IN_FRONT:
         named = {*route.named, *(dot.name for dot in dots if dot.shape == "ghost")}
         dots = tuple(x if x.name in named else x._replace(label="") for x in dots)
@@ -237,20 +257,54 @@ def _with_outsider(picture: Picture, name: str) -> Picture:
     return picture._replace(dots=(*picture.dots, dot), caption=caption)
 
 
-def _marked(dot: NodeMarker, route: Route, *, keeps_color: bool) -> NodeMarker:
-    """Return a node in its color for the route, unless its own color says more."""
+def _has_own_colors(picture: Picture, route: Route) -> bool:
+    """Return whether a node's color says something; the caller's usual one aside."""
+    plain = {*STATE_COLORS.values(), ATTACKER_COLOR}
+    caller = route.named[0], CALLER_COLOR
+    return any(x.fill not in plain and (x.name, x.fill) != caller for x in picture.dots)
+
+
+def _with_fills(picture: Picture, route: Route) -> tuple[Picture, Route]:
+    """Return the plain nodes in the route's colors, and the route with their legend."""
+    dots = tuple(
+        dot._replace(fill=route.fills.get(dot.name, IDLE_COLOR))
+        if dot.fill == STATE_COLORS["alive"]
+        else dot
+        for dot in picture.dots
+    )
+    used = {dot.fill for dot in dots}
+    rows = [row for row in FILL_LEGEND if row.color in used]
+    return picture._replace(dots=dots), route._replace(legend=route.legend + rows)
+
+
+def _with_rings_only(route: Route, own: Collection[Swatch]) -> Route:
+    """Return a route that colors no node, with rings in colors that `own` lacks."""
+    colors = {usual: _ring_color(usual, own) for usual in SPARE_COLORS}
+    legend = [
+        Swatch("ring", colors[row.color], row.text) if row.mark == "ringed" else row
+        for row in route.legend
+    ]
+    rings = {name: colors[route.fills[name]] for name in route.ends}
+    return route._replace(fills=rings, legend=legend)
+
+
+def _ring_color(usual: str, own: Collection[Swatch]) -> str:
+    if not any(row.mark in ("dot", "ring") and row.color == usual for row in own):
+        return usual
+    taken = {row.color for row in own}
+    return next((x for x in SPARE_COLORS[usual] if x not in taken), "#333333")
+
+
+def _marked(dot: NodeMarker, route: Route) -> NodeMarker:
+    """Return a node with its name and ring for the route."""
     is_dead = dot.shape == "ghost"
     if dot.name in route.named or is_dead:
         dot = dot._replace(label=dot.name)
     dot = dot._replace(ring="#333333" if is_dead else "#ffffff", ring_width=1.0)
-    is_plain = dot.fill == STATE_COLORS["alive"]
     if dot.name in route.ends:
-        color = route.fills[dot.name]
-        dot = dot._replace(ring=color, ring_width=3.5, is_ringed=True)
-        if not is_dead and (is_plain or not keeps_color):
-            dot = dot._replace(fill=color)
-    elif is_plain:
-        dot = dot._replace(fill=route.fills.get(dot.name, IDLE_COLOR))
+        dot = dot._replace(ring=route.fills[dot.name], ring_width=3.5, is_ringed=True)
+    if dot.name == route.outsider:
+        dot = dot._replace(fill=route.fills[dot.name])
     return dot
 
 

@@ -72,8 +72,8 @@ class Looks {
 
   fill(scene, node, settings) {
     const own = settings.color_by === "state" && !this.isStar(node) && this.drawing.fill(node);
-    const onRoute = this.routeFill(scene, node, settings, own);
-    if (onRoute || own) return onRoute || own;
+    if (own) return own;
+    if (this.hasRouteFills && node.state === "alive" && !this.isStar(node)) return this.drawing.view.player.route.fillOf(node.name, this.theme.isDark);
     if (node.state === "dead") return this.drawing.isLarge ? this.inks.paper : this.colors.states.dead;
     if (settings.color_by === "state" || node.state === "foreign") {
       if (node.role === ATTACKER && node.state === "alive") return this.colors.attacker;
@@ -86,11 +86,24 @@ class Looks {
     return ramp[Math.min(Math.floor(share * ramp.length), ramp.length - 1)];
   }
 
-  // The color of a node for the route that is shown, unless it has one that says more.
-  routeFill(scene, node, settings, own) {
+  // A route colors the nodes only if nothing else does, so that a color has one meaning.
+  get hasRouteFills() {
+    const { player, settings } = this.drawing.view;
+    return Boolean(player.route) && settings.color_by === "state" && !this.drawing.colorsNodes;
+  }
+
+  // Of the ring around the caller, or around a node that gave the result.
+  endColor(usual) {
+    if (this.hasRouteFills) return usual;
+    return this.drawing.view.player.route.ringColor(usual, this.drawing.legend()) ?? this.inks.ink;
+  }
+
+  // The rows of the route that is shown.
+  routeRows(scene) {
     const { route } = this.drawing.view.player;
-    if (!route || settings.color_by !== "state" || node.state !== "alive" || this.isStar(node)) return undefined;
-    return route.fillOf(node.name, own || scene.tips.has(node.name), !scene.legend.is_of_operation, this.theme.isDark);
+    if (!this.hasRouteFills) return route.legend.map(([mark, color, text]) => mark === "ringed" ? ["ring", this.endColor(color), text] : [mark, color, text]);
+    const filled = scene.names("alive").filter((name) => !this.isStar(scene.nodes.get(name)));
+    return [...route.legend, ...route.fillRows(filled, this.theme.isDark)];
   }
 
   // In eight steps, so that a value that hardly changes does not redraw everything.
@@ -194,7 +207,7 @@ class Looks {
   // Rows of [mark, color, text].
   legend(scene, settings) {
     // A protocol's words for the parts in its own operation do not fit an attack.
-    const rows = this.drawing.view.player.isAttack && scene.legend.is_of_operation ? [] : this.drawing.legend();
+    const rows = this.drawing.view.player.isAttack && scene.legend.is_of_operation && !this.drawing.colorsNodes ? [] : this.drawing.legend();
     const present = new Set();
     const roles = new Set();
     for (const node of scene.nodes.values()) {
@@ -204,7 +217,7 @@ class Looks {
     for (const state of Object.keys(this.colors.states)) {
       if (!present.has(state) || (state === "dead" && !settings.show_dead)) continue;
       if (settings.color_by !== "state" && state === "alive") continue;
-      if (state === "alive" && (this.drawing.colorsAll || this.drawing.view.player.route)) continue;
+      if (state === "alive" && (this.drawing.colorsAll || this.hasRouteFills)) continue;
       if (state === "alive" && [...roles].some((role) => !ADDED_SHAPES.has(role))) continue;
       if (state === "dead" && !this.drawing.isLarge) {
         rows.push(["cross", this.inks.ink, STATES.dead]);
@@ -214,7 +227,7 @@ class Looks {
       const color = settings.color_by === "state" || state === "foreign" ? this.colors.states[state] : this.inks.muted;
       rows.push([mark, state === "dead" ? this.inks.paper : color, STATES[state]]);
     }
-    const alive = settings.color_by === "state" && !scene.tips.size && !this.drawing.colorsAll ? this.colors.states.alive : this.inks.muted;
+    const alive = settings.color_by === "state" && !scene.tips.size && !this.drawing.colorsAll && !this.hasRouteFills ? this.colors.states.alive : this.inks.muted;
     for (const role of this.roles.filter((one) => roles.has(one))) {
       if (this.drawing.colorsAll && this.shape({ state: "alive", role }) === "dot") continue; // the colors say more
       rows.push([this.shape({ state: "alive", role }), role === ATTACKER ? this.colors.attacker : alive, role]);

@@ -127,7 +127,10 @@ class Labels extends Layer {
     for (const fault of view.scene.faults().filter(isLinkFault)) this.paintFault(context, fault);
     if (node) this.paintLines(context, pointed.map((name) => [node, name]), inks.accent, 2.5);
     if (route?.outsider) this.paintOutsider(context, route);
-    for (const name of route?.ends ?? []) this.ring(context, name, route.fills[name], 3);
+    for (const usual of new Set(route?.ends.map((name) => route.fills[name]))) {
+      const color = this.looks.endColor(usual);
+      for (const name of route.ends) if (route.fills[name] === usual) this.ring(context, name, color, 3);
+    }
     for (const name of joined) this.ring(context, name, this.looks.colors.roles.result, 3, [4, 3]);
     for (const name of dead) if (stage.shown.nodes.has(name)) this.paintCrash(context, name);
     for (const name of pointed) this.ring(context, name, inks.accent, 4);
@@ -166,7 +169,7 @@ class Labels extends Layer {
 
   paintOutsider(context, { outsider, fills }) {
     const [x, y] = OUTSIDER_AT;
-    context.fillStyle = fills[outsider];
+    context.fillStyle = this.looks.endColor(fills[outsider]);
     context.beginPath();
     context.arc(x, y, this.radius(outsider), 0, 7);
     context.fill();

@@ -378,7 +378,7 @@ class Player {
     const { looks } = this.view;
     const key = this.hops.length && this.key && !this.view.drawing.axis && this.view.stage.at(THE_KEY) ? [["cross", looks.colors.key, this.key]] : [];
     const cut = this.arrows.some((hop) => lostAt(this.view, hop)) ? [["cross small", looks.inks.danger, "stopped by the partition"]] : [];
-    if (this.route) return [...this.route.legend, ...cut, ...key];
+    if (this.route) return [...looks.routeRows(this.view.scene), ...cut, ...key];
     const styled = new Map(this.path.map((hop) => [styleOf(hop).legend, hop]));
     styled.delete(undefined);
     const others = [...[...styled].map(([[mark, text], hop]) => [mark, this.color(hop), text]), ...cut, ...key];

@@ -185,8 +185,7 @@ Object.assign(View.prototype, {
     // A protocol that has its own word for the caller needs no second one.
     const ofRoute = this.player.legend();
     const [, callerColor] = ofRoute.find(([, , text]) => text === "caller") ?? [];
-    const isOnlyCaller = [...this.drawing.fills.values()].filter((fill) => fill === callerColor).length === 1;
-    const ownCaller = scene.legend.is_of_operation && isOnlyCaller && own.find(([mark, color]) => mark === "dot" && color === callerColor);
+    const ownCaller = scene.legend.is_of_operation && looks.hasRouteFills && own.find(([mark, color]) => mark === "dot" && color === callerColor);
     if (ownCaller) ownCaller[0] = "ringed";
     const rows = distinctRows([...own, ...ofRoute.filter(([, , text]) => !(ownCaller && text === "caller"))]);
     if (!this.guide && !this.player.hidesTraffic) rows.push(...looks.messageRows());

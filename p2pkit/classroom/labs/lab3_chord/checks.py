@@ -1443,7 +1443,7 @@ def own_run(subject: Subject, case: Case) -> Run:
     for entry in run.journal.of("sent", wire.Ask):  # each goes to the current successor
         right = (before if entry.at_s < crash_s else after).get(ids[entry.node])
         if ids.get(entry.peer) == right:
-            run.label(entry.node, "correct successor", "blue", entry.at_s)
+            run.label(entry.node, "correct successor", "green", entry.at_s)
         elif entry.at_s > joined_s:
             run.label(entry.node, "dead or wrong successor", "orange", entry.at_s)
     return run

@@ -141,7 +141,7 @@ DESCRIPTIONS = {
         drawing=Drawing(
             _look,
             Chart("Keys stored", "bars"),
-            colors={FRESH: "orange"},
+            colors={FRESH: "purple"},
             edges={"member": "selected"},
             combine=_combine,
         ),

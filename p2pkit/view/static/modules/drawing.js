@@ -42,6 +42,7 @@ export class Drawing {
       view.selection.node,
       view.settings.size_by,
       hops,
+      view.player.route,
       picture,
       current,
       view.looks.colors,
@@ -211,6 +212,18 @@ export class Drawing {
     }
     this.colorsAll = this.living.length > 0 &&
       this.living.every(([name]) => this.fills.get(name) || scene.isAttacker(name));
+    const colorsNodes = this.hasOwnColors();
+    changed.all ||= colorsNodes !== this.colorsNodes;
+    this.colorsNodes = colorsNodes;
+  }
+
+  // Whether the protocol colors a node, now or at the end of the call; the caller's usual color aside.
+  hasOwnColors() {
+    const { scene, player: { route, pictures: { outcome } } } = this.view;
+    const isOwn = (name, fill) =>
+      fill && !scene.isAttacker(name) && !(name === route?.caller && fill === route.fills[name]);
+    return scene.tips.size > 0 || this.living.some(([name]) => isOwn(name, this.fills.get(name))) ||
+      [...outcome?.looks ?? []].some(([name, { color }]) => isOwn(name, outcome.legend.colors[color]));
   }
 
   // A neighbor of the viewer takes the color of the range that it is in; the others are gray.
@@ -362,15 +375,19 @@ export class Drawing {
     const { settings, looks } = this.view, { colors, scale, notes = [] } = this.shown.legend;
     const drawn = [...this.living ?? [], ...this.view.player.pictures.outcome?.looks ?? []];
     const has = (part, name) => drawn.some(([, look]) => look[part]?.some((one) => one[2] === name));
-    const isRing = (name) =>
-      drawn.some(([, look]) => look.rings?.includes(name)) && !drawn.some(([, look]) => look.color === name);
-    const mark = (
-      name,
-    ) => (has("trails", name) ? "line" : isRing(name) ? "ring" : has("keys", name) ? "diamond" : "dot");
-    const rows = Object.entries(colors).filter(([name]) => this.hasTrails || mark(name) !== "line").slice(
-      0,
-      MAX_LEGEND_ROWS,
-    )
+    const isFill = (name) => drawn.some(([, look]) => look.color === name);
+    const mark = (name) => {
+      if (isFill(name)) return "dot";
+      if (has("trails", name)) return "line";
+      if (drawn.some(([, look]) => look.rings?.includes(name))) return "ring";
+      if (has("keys", name)) return "diamond";
+      if (drawn.some(([, look]) => look.ranges?.some((range) => range[3] === name))) return "line range";
+      return drawn.some(([, look]) => look.cells?.includes(name)) && !this.viewer?.sees ? "square" : "dot";
+    };
+    // Where a route colors the nodes, a category that none has would claim one of its colors.
+    const isDrawn = (name) =>
+      mark(name) === "line" ? this.hasTrails : mark(name) !== "dot" || isFill(name) || !looks.hasRouteFills;
+    const rows = Object.entries(colors).filter(([name]) => isDrawn(name)).slice(0, MAX_LEGEND_ROWS)
       .map(([name, color]) => [mark(name), mark(name) === "dot" ? this.fillOf(name) ?? color : color, name]);
     if (this.axis?.isRow && this.viewer?.ranges) {
       rows.push(["dot", this.color(this.viewer.ranges[0]?.[3] ?? "blue"), `known to ${this.viewer.name}`]);

@@ -4,18 +4,20 @@
 const HOP_ROLES = { useful: "", wasted: "duplicate", other: "again", lost: "lost", result: "answer" };
 
 const IDLE_COLOR = { light: "#c5ccd6", dark: "#4a5566" };
+const NODE_MARKS = ["dot", "ring"]; // of the legend's rows that give a color to nodes
 
 export class Route {
   // With a `step`, it is the route while the call is under way, which has no result yet.
-  constructor({ arrows, fills, ends, named, legend, note, outsider }, step = null) {
-    Object.assign(this, { ends, named, legend, note, outsider });
+  constructor({ arrows, fills, ends, named, legend, note, outsider, fill_legend, spare_colors }, step = null) {
+    Object.assign(this, { ends, named, legend, note, outsider, fill_legend, spare_colors });
+    this.caller = named[0];
     this.fills = Object.assign(Object.create(null), fills); // a node may be called "constructor"
     this.arrows = arrows
       .map(([source, target, role, number, label, leads, at_s, recedes]) => (
         { source, target, role: HOP_ROLES[role], ok: role !== "lost", number, label, leads, at_s, recedes }
       ))
       .sort((a, b) => a.leads - b.leads || Boolean(b.role) - Boolean(a.role));
-    if (step !== null) this.cutAt(step, named[0]);
+    if (step !== null) this.cutAt(step, this.caller);
   }
 
   cutAt(step, caller) {
@@ -28,9 +30,22 @@ export class Route {
     this.legend = this.legend.filter(([, , text]) => !/result|ended the call/.test(text));
   }
 
-  // A node's color; undefined if it keeps the one that it has for its own state.
-  fillOf(name, hasOwnColor, isOwnColorOfState, isDark) {
-    if (hasOwnColor && (isOwnColorOfState || !this.ends.includes(name))) return undefined;
+  // A node's color, in a picture whose protocol colors no node.
+  fillOf(name, isDark) {
     return this.fills[name] ?? IDLE_COLOR[isDark ? "dark" : "light"];
+  }
+
+  // The rows of the legend for the colors that `fillOf` gives these nodes.
+  fillRows(names, isDark) {
+    const used = new Set(names.map((name) => this.fillOf(name, isDark)));
+    const themed = (color) => (color === IDLE_COLOR.light && isDark ? IDLE_COLOR.dark : color);
+    return this.fill_legend.map(([mark, color, text]) => [mark, themed(color), text])
+      .filter(([, color]) => used.has(color));
+  }
+
+  // The color of a ring at an end: its usual one, unless the protocol's rows give that to nodes.
+  ringColor(usual, rows) {
+    if (!rows.some(([mark, color]) => NODE_MARKS.includes(mark) && color === usual)) return usual;
+    return this.spare_colors[usual].find((spare) => !rows.some(([, color]) => color === spare));
   }
 }

@@ -4,13 +4,13 @@ import { hasChanged, make } from "./dom.js";
 
 const WORD = /([\p{L}\p{N}_-]+)/u;
 
-export function writeSentence(element, text, { scene, looks, settings, player }) {
+export function writeSentence(element, text, { scene, looks, settings }) {
   const unbroken = text.replace(/ (=|XOR) (?=\d)/g, "\u00a0$1\u00a0"); // no break in a formula
   const parts = unbroken.split(WORD).map((word) => {
     // A node may be named by a number or a common word, which the sentence may use otherwise.
     const node = /\p{L}.*\p{N}/u.test(word) && scene.nodes.get(word);
     if (!node) return [word];
-    const fill = player.route?.fills[word] ?? looks.fill(scene, node, settings);
+    const fill = looks.fill(scene, node, settings);
     return [word, fill, node.state === "dead"];
   });
   if (!hasChanged(element, parts)) return;

@@ -1,0 +1,99 @@
+"""With a call shown, each node of every demo has a color that the legend explains."""
+
+import pytest
+
+from p2pkit import watch
+from p2pkit.protocols.registry import PROTOCOLS
+from p2pkit.scenes.director import director
+from p2pkit.scenes.start import SCENES, start_scene
+from tests.systems.page_user import PageUser
+from tests.systems.scene_user import User
+
+pytestmark = [pytest.mark.browser, pytest.mark.slow]
+
+QUICK = "dynamo", "floodsub", "kademlia"
+
+DRAWN = """async (view) => {
+    view.player.rest();
+    view.changed.all = true;
+    view.tick(performance.now());
+    view.chrome();
+    const { scene, drawing, stage } = view;
+    const rows = [...view.legend.children].map((row) => {
+        const mark = row.querySelector(".p2p-mark");
+        return {
+            mark: mark?.classList[1].replace("p2p-mark-", ""),
+            is_message: mark?.classList.contains("p2p-mark-small"),
+            color: mark?.style.getPropertyValue("--fill"),
+            text: row.textContent,
+        };
+    });
+    const nodes = scene.names("alive").map((name) => ({
+        name,
+        fill: stage.network.body.nodes[name].options.color.background,
+        category: drawing.viewer?.sees?.[name] ?? drawing.looks.get(name)?.color ?? "",
+        has_tip: scene.tips.has(name),
+        is_attacker: scene.isAttacker(name),
+    }));
+    return { rows, nodes, hues: scene.legend.hues };
+}"""
+
+CALL_MARKS = "caller", "gave the result"
+
+
+def show_a_call(user):
+    """Press the first action that succeeds at a node, and wait for its picture."""
+    cluster = user.cluster
+    user.wait(3)
+    user.pause_workload()
+    ended = []
+    director(cluster).listeners.append(ended.append)
+    action = director(cluster).description.actions[0].__name__
+    node = cluster[min(3, len(cluster) - 1)].name
+    User.do(user, "act", action=action, node=node, values={})
+    user.until(lambda: any(outcome.name == action for outcome in ended), 120)
+    user.wait(2)
+    user.see_present()
+
+
+def check_colors(drawn):
+    rows = [row for row in drawn["rows"] if not row["is_message"]]
+    colors = {row["text"]: row["color"] for row in rows}
+    of_nodes = [row for row in rows if row["mark"] not in ("line", "dash", "note")]
+    explained = {color for row in of_nodes for color in row["color"].split(",")}
+    categories = {node["category"] for node in drawn["nodes"]}
+    for node in drawn["nodes"]:
+        category = node["category"]
+        if node["has_tip"] or category in drawn["hues"]:
+            continue  # the panel of blocks explains a tip; a bare hue has no name
+        assert node["fill"] in explained, (node, colors)
+        if category and isinstance(category, str) and not node["is_attacker"]:
+            assert node["fill"] == colors[category], (node, colors)
+        elif category == "":
+            borrowed = [x for x in categories if colors.get(x) == node["fill"]]
+            assert not borrowed, (node, colors)
+    for text in set(CALL_MARKS) & set(colors):
+        filled = [row["text"] for row in rows if row["mark"] == "dot"]
+        assert not [x for x in filled if colors[x] == colors[text]], (text, colors)
+
+
+@pytest.mark.parametrize(
+    "demo",
+    [
+        pytest.param(demo, marks=[] if demo in QUICK else [pytest.mark.thorough])
+        for demo in dict.fromkeys([*PROTOCOLS, *SCENES])
+    ],
+)
+def test_a_node_has_the_color_of_its_state(demo, visitor, tmp_path):
+    visitor.tab.set_viewport_size({"width": 1400, "height": 900})
+    with (
+        start_scene(demo, None, seed=7, carrier="virtual") as cluster,
+        watch(cluster, where="browser", show=False) as view,
+    ):
+        view._session.run_command("run", {"on": False})
+        user = PageUser(view, visitor.open(view.url), tmp_path)
+        show_a_call(user)
+        drawn = visitor.evaluate(DRAWN)
+        user.take_picture()
+
+    check_colors(drawn)
