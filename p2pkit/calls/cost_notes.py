@@ -5,7 +5,7 @@ from collections.abc import Iterable, Iterator
 
 from p2pkit.calls.call_log import CallLog
 from p2pkit.calls.measured_calls import Ending, MeasuredCall, held_back
-from p2pkit.calls.summary_text import STORM, gap_notes, paused_text, uncounted_note
+from p2pkit.calls.summary_text import STORM, gap_notes, paused_text, uncounted_advice
 from p2pkit.calls.uncounted import uncounted
 
 _MAINTENANCE_S = 240.0
@@ -46,7 +46,7 @@ class Caveats:
         waiting = [n for n in silent if call_logs[n].may_send_later]
         if titles:
             has_events = any(call_log.broadcasts.kinds for call_log in call_logs)
-            self.add(uncounted_note(titles, others, has_events=has_events), silent)
+            self.add(uncounted_advice(titles, others, has_events=has_events), silent)
         elif len(silent) == len(calls) and waiting and not self.lower_bounds:
             note = "Nothing was sent for these calls, unless maintenance does it."
             self.add(note, waiting)

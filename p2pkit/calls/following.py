@@ -107,8 +107,7 @@ class Follower:
         titles, others = uncounted(log, [call_log])
         if titles:
             gaps = gaps - {"rounds"}  # this note says more
-            has_events = bool(call_log.broadcasts.kinds)
-            summary.uncounted = uncounted_note(titles, others, has_events=has_events)
+            summary.uncounted = uncounted_note(titles, others)
             summary.is_lower_bound |= not summary.messages
         notes = [*gap_notes(gaps, log.class_error), summary.uncounted]
         summary.notes = list(filter(None, notes))
@@ -144,6 +143,8 @@ class Follower:
             elif not (summary.error or summary.is_attack):
                 id_bits = getattr(self._run.task.config, "id_bits", 160)
                 summary.result = result_text(state.result, name_of, id_bits)
+                if state.result is None and _has_not_waited(summary):
+                    summary.result = ""  # as a publish; "nothing" is for a failed get
                 _describe_rumor(summary, state, call_log.broadcasts)
         if attack := attack_of([summary]):
             failure = f" Sending failed: {summary.error}." if summary.error else ""
@@ -170,6 +171,11 @@ def _name_cut_links(summary: CallSummary, builder: FrameBuilder) -> None:
             message.loss = "cut link"
         if is_cut and message.held_by == "partition":
             message.held_by = "cut link"
+
+
+def _has_not_waited(summary: CallSummary) -> bool:
+    """Return whether a call has returned at once, while its messages took time."""
+    return not summary.took_s and any(sent.took_s for sent in summary.messages)
 
 
 def _describe_rumor(

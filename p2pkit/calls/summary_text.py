@@ -93,22 +93,26 @@ def gap_notes(gaps: Collection[str], class_error: str = "") -> list[str]:
     return notes
 
 
-def uncounted_note(
-    titles: Collection[str], others: int, *, has_events: bool = False
-) -> str:
-    """Return the line on timers and tasks that may send for a call unnoticed.
-
-    `has_events` says that the class already reports who has learned a rumor.
-    """
+def uncounted_note(titles: Collection[str], others: int) -> str:
+    """Return the line on timers and tasks that may send for a call unnoticed."""
     note = f"Not counted: messages of {some_names(sorted(titles))}"
     if others:
         note += f" ({counted(others, 'other message')} seen meanwhile)"
+    return f"{note}."
+
+
+def uncounted_advice(titles: Collection[str], others: int, *, has_events: bool) -> str:
+    """Return that line with a remedy, for the author of the class.
+
+    `has_events` says that the class already reports who has learned a rumor.
+    """
+    note = uncounted_note(titles, others)
     if BUILT_IN_TITLES.issuperset(titles):
-        return f"{note}."
+        return note
     remedy = "use both working_for and as_queue_worker"
     if not has_events:
         remedy = f"emit a Heard event when a node starts or learns a rumor, or {remedy}"
-    return f"{note}; to count them, {remedy} (see p2pkit.core)."
+    return f"{note.removesuffix('.')}; to count them, {remedy} (see p2pkit.core)."
 
 
 def sentence_of(

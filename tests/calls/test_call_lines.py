@@ -176,7 +176,7 @@ def test_a_subclass_inherits_what_is_maintenance_but_its_own_timer_is_named():
             cluster.run.call(1, "tick", (), {})
 
     assert notes[0] == ""
-    assert "messages of the timer tick;" in notes[1]
+    assert "messages of the timer tick." in notes[1]
 
 
 class Flusher(Writer):

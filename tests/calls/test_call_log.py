@@ -126,10 +126,7 @@ def test_a_paused_node_holds_its_messages_until_it_resumes():
         cluster.resume(1)
         summary = final_report(cluster).summary
 
-    assert (
-        summary.sentence
-        == "n00's now reached 1 of 1 other in 1 hop; it returned nothing."
-    )
+    assert summary.sentence == "n00's now reached 1 of 1 other in 1 hop."
 
 
 def test_a_call_does_not_wait_for_the_retries_of_a_peer_that_it_found_dead():

@@ -2,6 +2,7 @@
 
 import pytest
 
+from p2pkit import measure_cost
 from p2pkit.core import (
     Heard,
     Message,
@@ -82,12 +83,16 @@ def spread(kind):
         return summary, sum(node.count() for node in cluster)
 
 
-def test_the_line_names_both_remedies():
+def test_the_cost_names_both_remedies_and_the_headline_none():
     summary, sent = spread(Gossip)
+    with watched(Gossip, 6) as cluster, measure_cost(cluster) as cost:
+        cluster[0].publish("news")
 
     assert len(summary.messages) < sent
-    assert "emit a Heard event" in summary.uncounted
-    assert "both working_for and as_queue_worker" in summary.uncounted
+    assert "Not counted" in summary.sentence
+    assert "working_for" not in " ".join([summary.sentence, *summary.notes])
+    assert "emit a Heard event" in " ".join(cost.notes)
+    assert "both working_for and as_queue_worker" in " ".join(cost.notes)
 
 
 @pytest.mark.parametrize("kind", [WithEvent, WithCauses])

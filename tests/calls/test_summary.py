@@ -171,7 +171,7 @@ def test_nothing_is_wasted_unless_the_class_says_so():
     assert known == {"unclassified", "headers"}
     assert summary.sentence == (
         "n00's shout reached 4 of 4 others in 2 hops; 6 of 10 Shout messages "
-        "went to a node already reached; it returned nothing."
+        "went to a node already reached."
     )
 
 
@@ -185,7 +185,7 @@ def test_echoes_add_no_hop_to_the_reach():
         cluster[0].shout()
 
         assert (
-            "reached 2 of 2 others in 1 hop;" in final_report(cluster).summary.sentence
+            "reached 2 of 2 others in 1 hop." in final_report(cluster).summary.sentence
         )
 
 
@@ -213,7 +213,7 @@ def test_the_reach_of_periodic_gossip_without_events_is_a_lower_bound():
         summary = final_report(cluster).summary
 
     assert summary.sentence.startswith(
-        "n00's shout reached at least 2 of 4 others in 1 hop; it returned nothing. "
+        "n00's shout reached at least 2 of 4 others in 1 hop. "
         "Not counted: messages of the timer _round ("
     )
 

@@ -31,4 +31,4 @@ def test_only_a_text_beyond_the_limit_is_cut():
 def test_other_messages_are_mentioned_only_if_there_were_any(others, count):
     note = uncounted_note({"the timer tick"}, others)
 
-    assert note.startswith(f"Not counted: messages of the timer tick{count}; to count")
+    assert note == f"Not counted: messages of the timer tick{count}."

@@ -88,10 +88,12 @@ class Quorum:
         if len(self.replies) >= self.needed:
             self.reached.finish(None)
         elif not self.waiting:
+            key = self.key.decode(errors="backslashreplace")
             reason = (
-                f"{brief(self.key)} needs {self.needed} replicas, and "
+                f"{brief(key)} needs {self.needed} replicas, and "
                 f"{len(self.replies)} replied; the others are silent, full or still "
-                "joining: bring nodes back, lower r and w, or set sloppy=True"
+                "joining: bring nodes back (a program can also lower r and w, or set "
+                "sloppy=True)"
             )
             self.reached.fail(RequestTimeout(reason))
         if not self.waiting:
