@@ -387,6 +387,7 @@ class Overview(NamedTuple):
     id_bits: int = 160
     dead: Mapping[str, Look] = {}  # the last looks of those that died while watched
     upcoming: Sequence[Record] = ()  # the followed operation's events after this step
+    addresses: Mapping[str, Address] = {}  # of all nodes, whenever they died
 
 
 class Chart(NamedTuple):

@@ -20,7 +20,7 @@ from p2pkit.cluster.telemetry.default_drawing import (
 )
 from p2pkit.cluster.telemetry.overlay import Member, Names
 from p2pkit.cluster.telemetry.reporter import checked_look
-from p2pkit.core import Contact, Record
+from p2pkit.core import Address, Contact, Record
 from p2pkit.core.description import Drawing, Look, Overview, State
 from p2pkit.observe.frames import HUES, Legend, NodeLook, Samples, Scene
 from p2pkit.protocols.registry import find_description
@@ -142,7 +142,8 @@ class LookTracker:
             for name, error in self._errors.items()
             if name in living
         ]
-        looks = self._combined_looks(ids, living, now_s, errors)
+        addresses = {name: x.address for name, x in members.items() if x.address}
+        looks = self._combined_looks(addresses, living, now_s, errors)
         looks |= self._set_aside(ids, looks, scene)
         if self._is_blank(looks) and not (scene.looks or errors):
             return {}
@@ -167,7 +168,7 @@ class LookTracker:
 
     def _combined_looks(
         self,
-        ids: Mapping[str, int],
+        addresses: Mapping[str, Address],
         living: dict[str, int],
         now_s: float,
         errors: list[str],
@@ -181,17 +182,19 @@ class LookTracker:
         dead = {
             name: look
             for name, look in self._reported.items()
-            if name in ids and name not in living
+            if name in addresses and name not in living
         }
         records = self._records
         bits = self._id_bits
         upcoming = self._upcoming
-        overview = Overview(dict(looks), living, records, now_s, bits, dead, upcoming)
+        overview = Overview(
+            dict(looks), living, records, now_s, bits, dead, upcoming, addresses
+        )
         try:
             looks |= self._drawing.combine(overview)
         except Exception as error:  # noqa: BLE001  # the picture shows it
             errors.append(f"combine: {type(error).__name__}: {error}")
-        unknown = [name for name in looks if name not in ids]
+        unknown = [name for name in looks if name not in addresses]
         errors.extend(f"combine: there is no node {name!r}" for name in unknown)
         return looks
 

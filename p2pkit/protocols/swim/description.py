@@ -121,18 +121,17 @@ def _look(node: Swim) -> Look:
         values={state: states.count(state) for state in ("suspect", "dead")},
         trails=trails,
         sees=sees,
-        data=me,
     )
 
 
 def _add_cells(overview: Overview) -> dict[str, Look]:
     """Show each membership list as one square for each node, in the order of names."""
-    looks = sorted({**overview.dead, **overview.looks}.items())
-    if len(looks) > MAX_CELLS:
+    addresses = [address for _, address in sorted(overview.addresses.items())]
+    if len(addresses) > MAX_CELLS:
         return {}
     return {
         name: look._replace(
-            color=MEMBER, cells=[look.sees.get(other.data, "") for _, other in looks]
+            color=MEMBER, cells=[look.sees.get(address, "") for address in addresses]
         )
         for name, look in overview.looks.items()
         if look.sees

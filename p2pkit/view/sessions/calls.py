@@ -65,13 +65,20 @@ class DrawnCalls:
         first = max(self._count_until(first_s) - 1, 0)
         return [call.message for call, _ in self._calls[first:]]
 
-    def drop_unfinished(self, at_s: float) -> None:
-        """Drop the pictures that had not ended before a time, as after a rewind."""
+    def rewind(self, at_s: float) -> DrawnCall:
+        """Drop the pictures that had not ended before a time; return that time's own.
+
+        It is an empty one if a call was under way.
+        """
+        earlier = [call for call, _ in self._calls if call.began_s < at_s]
         self._calls = [
             (call, size_bytes)
             for call, size_bytes in self._calls
             if call.began_s < at_s and call.is_over_at(at_s)
         ]
+        if earlier and earlier[-1].is_over_at(at_s):
+            return earlier[-1]
+        return cleared(at_s)
 
     def _count_until(self, at_s: float) -> int:
         return bisect_right(self._calls, at_s, key=lambda entry: entry[0].began_s)

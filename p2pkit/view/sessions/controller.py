@@ -104,10 +104,9 @@ class Controller:
         if self.run is None or self.director is None:
             return {}
         link = self.run.link or self.run.carrier.default_link
-        outcomes = reversed(list(self.director.outcomes))
-        latest = next(
-            (outcome for outcome in outcomes if outcome.name == "workload"), None
-        )
+        # A later action may have outdated what the workload found.
+        outcomes = list(self.director.outcomes)[-1:]
+        latest = next((x for x in outcomes if x.name == "workload"), None)
         state = {
             "loss": link.loss,
             "latency_s": getattr(link.latency, "delay_s", 0.0),

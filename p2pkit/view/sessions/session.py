@@ -160,12 +160,12 @@ class Session:
             self._reset_view_state(desk.start_s)
 
     def _reset_view_state(self, at_s: float) -> None:
-        """Forget the calls from a time on, and show none."""
-        self._calls.drop_unfinished(at_s)
-        self._latest = self._painter.numbered(cleared(at_s))
+        """Forget the calls from a time on, and show the one of that moment."""
+        drawn = self._calls.rewind(at_s)
+        self._latest = self._painter.numbered(drawn if drawn.alive else cleared(at_s))
         self._calls.put(self._latest)
-        self.frame_store.make_room(has_figure=False)
-        self.frame_store.key = None
+        self.frame_store.key = self._latest.key
+        self.frame_store.make_room(has_figure=bool(self._latest.message.get("route")))
         self._state: dict[str, Any] = self.controller.state()
         self._state |= {"silent": "", "silent_lines": []}
         self._flights_key: Any = None  # when the flights in `_state` were listed

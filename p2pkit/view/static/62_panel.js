@@ -95,7 +95,7 @@ class Panel {
     setText(this.title, `Link between ${a} and ${b}`);
     setText(this.facts, !fault ? "" : fault.latency_s === null ? "This link is cut." : `This link has a latency of ${milliseconds(fault.latency_s)}.`);
     this.setButtons([a, b], () => {
-      const latency = make("input", { type: "number", required: true, step: "any", min: 0, max: 10000, value: 500, "aria-label": "Latency of this link in ms" });
+      const latency = make("input", { type: "number", required: true, step: "any", min: 0, max: 10000, value: fault?.latency_s ? Number((1000 * fault.latency_s).toFixed(3)) : 500, "aria-label": "Latency of this link in ms" });
       return [
         this.button("link", "Cut", "Drop everything between these two nodes", { a, b, cut: true }),
         this.button("link", "Restore", "Remove this link's fault", { a, b }),

@@ -187,7 +187,7 @@ class View {
     if (!this.about) return;
     this.about.live = false;
     this.about.can = [];
-    if (this.summary.textContent === LIVE_SUMMARY) this.summary.textContent = "";
+    if (this.summary?.textContent === LIVE_SUMMARY) this.summary.textContent = "";
     this.notice.textContent = "";
     for (const answer of this.calls.values()) answer({ ok: false, error: text });
     this.calls.clear();
@@ -320,9 +320,9 @@ class View {
     if (this.isLive) this.frozen = this.timeline.playing = null;
     else if (this.settings.at_s === null) this.frozen ??= this.film.latest.copy();
     else if (!this.timeline.playing) this.frozen = this.film.sceneAt(this.settings.at_s);
+    this.selection = this.selected(); // before the figure decides whether the panel has room
     this.followCall();
     this.changed.all = true;
-    this.selection = this.selected();
     this.figure.update();
     this.panel.open();
     this.chrome();

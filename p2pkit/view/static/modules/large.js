@@ -1,7 +1,7 @@
 // The form of a small cluster: large nodes with their names and badges inside, where they can cover nothing.
 // Each painter takes the tools that `Drawing.paint` prepares.
 
-import { circle, font, inkOn, pill, polygon } from "./shapes.js";
+import { circle, font, inkOn, pill, pillSize, polygon } from "./shapes.js";
 
 export const MAX_LARGE_NODES = 16;
 export const BELOW_ROW = 0.36; // room for the arcs, in units of the layout
@@ -57,7 +57,7 @@ export function paintThinRing({ context, inks, px, point, unit }) {
 }
 
 // A diamond beside the ring or the row, out of the arrows' way, with a line to its label.
-export function paintLargeKey({ context, inks, px, point, unit, drawing }, axis, [at, label, name]) {
+export function paintLargeKey({ context, layer, inks, px, point, unit, drawing }, axis, [at, label, name]) {
   const color = drawing.color(name) ?? inks.ink, size = 0.7 * px, beside = drawing.radiusInLayout + 1.2 * px / unit;
   const insets = axis.isRow ? [beside, BELOW_ROW - 0.6 * px / unit] : [-1.3 * px / unit, -beside - 0.6 * px / unit];
   const spots = insets.map((inset) => axis.point(axis.stop(at), inset));
@@ -66,9 +66,12 @@ export function paintLargeKey({ context, inks, px, point, unit, drawing }, axis,
   polygon(context, [[x - size, y], [x, y - size], [x + size, y], [x, y + size]]);
   context.fill();
   if (!label) return;
-  polygon(context, [[x, y], end]);
+  const box = pillSize(context, label, px), wanted = end[0] + (axis.isRow ? 0 : 0.35 * spots[0][0] * box[0]);
+  const inside = Math.max(box[0] / 2 + 1, Math.min(wanted, 2 * layer.half.x - box[0] / 2 - 1));
+  const middle = inside === wanted ? [wanted, end[1]] : layer.room.findNear([[inside, end[1]]], box);
+  polygon(context, [[x, y], inside === wanted ? end : middle]);
   context.stroke();
-  pill(context, label, end, color, inks, px, axis.isRow ? 0 : 0.7 * spots[0][0]);
+  pill(context, label, middle, color, inks, px);
 }
 
 export function paintInside(context, layer, name, lines) {

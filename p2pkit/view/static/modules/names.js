@@ -27,7 +27,7 @@ const mix = (from, to, share) => from.map((part, i) => part + share * (to[i] - p
 export function nameMargins(context, layer, names) {
   context.font = nameFont(false);
   const longest = Math.max(...names.map((name) => context.measureText(name).width));
-  if (layer.view.drawing.axis?.isRow) return [0.7 * longest, LINE_PX];
+  if (layer.view.drawing.axis?.isRow) return [1.2 * longest, LINE_PX];
   const hasLabelAbove = layer.view.faults.childElementCount > 0; // that of a partition
   const lines = isRing(layer, names) || hasLabelAbove ? 2.3 : 1;
   return [longest + 2.5 * RING_GAP_PX, lines * LINE_PX + 1.5 * RING_GAP_PX];
