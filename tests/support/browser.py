@@ -60,6 +60,35 @@ def pytest_collection_modifyitems(items):
             item.add_marker(pytest.mark.timeout(120))
 
 
+UNCAUGHT_ERRORS = []
+"""What the scripts of any tab have thrown since the last test ended."""
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_call(item):
+    """Fail a test during which a page has thrown an error that nothing caught."""
+    try:
+        result = yield
+        assert not UNCAUGHT_ERRORS, f"uncaught JavaScript errors: {UNCAUGHT_ERRORS}"
+        return result
+    finally:
+        UNCAUGHT_ERRORS.clear()
+
+
+def _recording_errors(open_tab_or_window):
+    def opened(**options):
+        tab_or_window = open_tab_or_window(**options)
+        window = getattr(tab_or_window, "context", tab_or_window)
+        window.on("weberror", _record_error)
+        return tab_or_window
+
+    return opened
+
+
+def _record_error(event):
+    UNCAUGHT_ERRORS.append(event.error.stack or event.error.message)
+
+
 @pytest.fixture(scope="module")
 def browser():
     sync_api = pytest.importorskip("playwright.sync_api")
@@ -68,6 +97,8 @@ def browser():
         if hasattr(os, "geteuid") and os.geteuid() == 0:
             options.append("--no-sandbox")  # Chromium's sandbox refuses root
         chromium = playwright.chromium.launch(executable_path=CHROMIUM, args=options)
+        chromium.new_page = _recording_errors(chromium.new_page)
+        chromium.new_context = _recording_errors(chromium.new_context)
         yield chromium
         chromium.close()
 
