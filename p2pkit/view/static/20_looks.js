@@ -238,7 +238,9 @@ class Looks {
     if (settings.size_by && settings.size_by !== "state") {
       rows.push(["sizes", "#999999", this.span("size", settings.size_by)]);
     }
-    const kinds = scene.kinds().filter((kind) => settings.kinds?.includes(kind) ?? true);
+    // A word has one row, and the color of nodes needs it more than that of edges.
+    const isFill = (kind) => this.drawing.living?.some(([, look]) => look.color === kind);
+    const kinds = scene.kinds().filter((kind) => (settings.kinds?.includes(kind) ?? true) && !isFill(kind));
     const isRow = this.drawing.axis?.isRow || scene.nodes.size > MAX_LABELS;
     for (const kind of kinds) {
       if (!this.drawing.isLocal(kind)) rows.push(["line thin", this.edge(scene, kind, false).color.color, kind]);
