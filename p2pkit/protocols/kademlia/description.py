@@ -136,7 +136,7 @@ def _narrate(
         case messages.Get(omit_value=True):
             return f"{source} asks {target} for closer nodes and a write token."
         case messages.Get():
-            return f"{source} asks {target} what it has for the key."
+            return f"{source} asks {target} for what it has under the key."
         case messages.GetPeers():
             return f"{source} asks {target} for the torrent's peers."
         case messages.Put():
