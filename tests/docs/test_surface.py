@@ -115,6 +115,56 @@ def test_documented_names_are_extracted_from_imports_attributes_and_prose() -> N
     assert attributes >= {"holds", "kill"}
 
 
+def members_taught(prose: str, code: str) -> set[str]:
+    used = surface.members_in([(prose, [code])])
+    return {f"{kind.__name__}.{member}" for kind, member in used}
+
+
+@pytest.mark.parametrize(
+    ("code", "expected"),
+    [
+        ("with measure_cost(c) as cost:\n  cost.calls().hops", {"Cost.calls"}),
+        (
+            "with measure_cost(c) as cost:\n  cost.attack.sent_bytes",
+            {"Cost.attack", "Attack.sent_bytes"},
+        ),
+        (
+            "[node.counters.sent for node in Cluster(X)]",
+            {"Node.counters", "Counters.sent"},
+        ),
+        ("Cluster(Kademlia)[3].put(b'')", {"Kademlia.put"}),
+        (
+            "class Own(Protocol):\n  def f(self):\n    self.ctx.rng",
+            {"Protocol.ctx", "Context.rng"},
+        ),
+        ("table = other()\ntable.calls()\nCluster(X)._run", set()),
+    ],
+)
+def test_members_are_extracted_from_objects_whose_class_no_page_names(
+    code: str, expected: set[str]
+) -> None:
+    imports = (
+        "from p2pkit import Cluster, measure_cost\n"
+        "from p2pkit.core import Protocol\n"
+        "from p2pkit.protocols import Kademlia\n"
+    )
+
+    assert members_taught("", imports + code) == expected
+
+
+def test_members_are_extracted_from_prose_about_a_variable() -> None:
+    code = "from p2pkit import measure_cost\nwith measure_cost(c) as cost: pass"
+
+    taught = members_taught("`cost.notes`, `is_lower_bound`, `other.parts`", code)
+
+    assert taught == {"Cost.notes", "Cost.is_lower_bound"}
+
+
+def test_an_attribute_of_instances_exists_only_if_its_class_sets_it() -> None:
+    assert exists("p2pkit.core.Protocol.ctx")
+    assert not exists("p2pkit.core.Protocol.context")
+
+
 def test_documented_keywords_are_extracted_from_calls_and_prose() -> None:
     found = surface.keywords_in("`harness.Chaos(power=1)`", ["a.kill(1, gently=True)"])
 
