@@ -1,5 +1,9 @@
 """Read the reports that a lab's checks give on mutants, and find untrue lines.
 
+It notes a finding that shows equal values as a mismatch, a hint that names only correct
+definitions, a mistake that costs points only in a later exercise, and a beginner's slip
+that no visible case notices.
+
 A student sees only visible cases. To keep the run short, every mutant meets the checks
 of one node, and only a beginner's slip also meets the other checks of its exercise.
 """
