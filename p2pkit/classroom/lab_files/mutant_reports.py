@@ -62,7 +62,7 @@ def remarks_on_reports(
 def _faults(
     lab: Lab, cells: Mapping[str, str], mutant: Mutant, *, is_slip: bool
 ) -> Iterator[str]:
-    subject = load_cells(cells | {mutant.cell: mutant.source})
+    subject = load_cells({**cells, mutant.cell: mutant.source})
     exercise = names_in(mutant.source)
     checks = [
         check
