@@ -77,20 +77,11 @@ def test_solution_missing_its_key_logic_must_lose_over_half_the_points(
     assert sum(read_wrong(path).loses.values()) > 50  # `verify` compares the losses
 
 
-NOTICED_LATER = {
-    "lab3_chord": ["Ring.on_find"],  # Ring's own `next_hop` ignores its argument
-    "lab8_swarm": ["Taker.take"],  # only Picker reads `liars`
-}
-"""Functions with a mistake that has no effect before the next exercise."""
-
-
 @pytest.mark.thorough
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("slug", COURSE.slugs)
-def test_reports_on_mutants_get_only_the_known_remarks(slug: str) -> None:
+def test_reports_on_mutants_get_no_remarks(slug: str) -> None:
     result = run_trial(Trial(COURSE.root, slug, REPORTS))
 
     assert result.problems == ()
-    assert [note.partition(" costs points only")[0] for note in result._notes] == [
-        f"a mistake in {function}" for function in NOTICED_LATER.get(slug, [])
-    ]
+    assert result._notes == ()

@@ -97,6 +97,9 @@ NO_TABLE = (
 )
 NO_PING = "table", "self.spawn(self.make_room(bucket, peer))", "pass"
 TO_SENDER = "flood", "send(query.asker", "send(sender"
+NO_NEXT_HOP = "ring", "self.next_hop(find.key)", "self.successor"
+NO_LIAR = "taker", "liars.add(sender)", "liars.add(piece.number)"
+SWAPPED = "prober", "ask(peer, Ping(tag))", "ask(Ping(tag), peer)"
 STORED = "self.has[piece.number] = piece.data"
 
 
@@ -132,7 +135,12 @@ STORED = "self.has[piece.number] = piece.data"
             "1.1 first, which requires: `bucket_number`",
         ),
         ("lab4_kademlia", "2.1", NO_PING, "not tested: if it answers it stays"),
+        ("lab4_kademlia", "2.1", NO_TABLE, "does `heard` add the peer"),
         ("lab4_kademlia", "2.2", NO_TABLE, "pass 2.1 first"),
+        ("lab3_chord", "2.1", NO_NEXT_HOP, "forward to `self.next_hop(find.key)`"),
+        ("lab3_chord", "3.1", NO_NEXT_HOP, "pass 2.1 first"),
+        ("lab8_swarm", "1.2", NO_LIAR, "add `sender` to `self.liars`"),
+        ("lab5_failure_detection", "2.1", SWAPPED, "the peer comes first"),
     ],
 )
 def test_a_mistake_of_one_line_is_named(slug, check_id, edit, text):

@@ -374,6 +374,8 @@ def routes_find(subject: Subject, case: Case) -> Verdict:
                 )
             )
     findings.append(_check_single_node(ring, case))
+    if all(finding.holds for finding in findings):  # or it would repeat a failure
+        findings.append(deduction(_check_uses_next_hop(Harness(ring, case))))
     return Verdict(essential(findings, 1, 2), case.seed, last.node.last_events())
 
 
@@ -442,6 +444,7 @@ def stabilizes(subject: Subject, case: Case) -> Verdict:
     "3.1", "Fingered routes to the closest preceding finger", points=8,
     kind="one peer", names=FINGERED_DEPS, needs=("2.1",),
 )  # fmt: skip
+@advice_needs(routes_find)
 @advice_needs(stabilizes)
 @also_highest("with 24 bits", lab3_chord)
 @also_visible("with 13 bits", bits=13)
@@ -494,6 +497,21 @@ def _expect_message(
         f"you are {own}, your successor is {successor}: does it own the key? "
         "If not, which known node is the last before the key?",
         weight,
+    )
+    return seen_in(harness.node, finding)
+
+
+def _check_uses_next_hop(harness: Harness) -> Finding:
+    key = harness.after[4].id
+    hop = harness.after[3]
+    harness.node.ask("_divert_for_check", key, hop.id, *hop.address)
+    sent = harness.find(key)
+    finding = ask(
+        "if a subclass overrides `next_hop`, a lookup goes where that says",
+        [packet.to for packet in sent] == [hop.address],
+        f"a Find to {harness.text(hop.id)}, which `next_hop` returns for this key",
+        listed(sent, harness.node),
+        "forward to `self.next_hop(find.key)`: section 3 overrides that method",
     )
     return seen_in(harness.node, finding)
 

@@ -207,6 +207,13 @@ class ChordProtocol(LabProtocol):
             "fingers": {number: finger.id for number, finger in self.fingers.items()},
         }
 
+    def _divert_for_check(
+        self, diverted: int, node_id: int, host: str, port: int
+    ) -> None:
+        """Let a check override ``next_hop`` for one key, as a subclass would."""
+        hop = Contact(node_id, (host, port))
+        vars(self)["next_hop"] = lambda key: hop if key == diverted else self.successor
+
     def _lookup(self, key: int, then: OnOwner) -> None:
         self._tag += 1
         self._lookups[self._tag] = then

@@ -113,7 +113,7 @@ MESSAGES = (Find, Found, Ask, Neighbors, Notify)
 SPEC = ProtocolSpec(
     codec=MsgpackCodec(*MESSAGES, max_bytes=2_048),
     config=Config,
-    verbs=("locate", "table"),
+    verbs=("locate", "table", "_divert_for_check"),
     events=(Located,),
     messages=MESSAGES,
 )

@@ -114,12 +114,17 @@ class Peer(LabProtocol):
         """Return the numbers of the pieces that this peer has."""
         return sorted(self.has)
 
-    def _stored(self, number: int) -> bytes | str:
+    def _piece_for_check(self, number: int) -> bytes | str:
         """Return to a check the data of a piece, or else the name of its type."""
         data: object = self.has.get(number, b"")
         if isinstance(data, bytes | bytearray | memoryview):
             return bytes(data)
         return type(data).__name__
+
+    def _has_liar_for_check(self, host: str, port: int) -> bool:
+        """Return to a check whether ``liars`` has a peer, or its whole host."""
+        liars = getattr(self, "liars", ())
+        return (host, port) in liars or host in liars
 
     def tell(self, pieces: Iterable[int]) -> None:
         """Announce pieces to all neighbors."""
@@ -214,7 +219,7 @@ def draw(rng: Rng) -> Parameters:
 SPEC = ProtocolSpec(
     codec=Peer.codec,
     config=Config,
-    verbs=("share", "holds", "_stored"),
+    verbs=("share", "holds", "_piece_for_check", "_has_liar_for_check"),
     events=(Got,),
     messages=(Have, Slot, Ask, Piece),
 )
