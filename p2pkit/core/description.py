@@ -387,7 +387,6 @@ class Overview(NamedTuple):
     id_bits: int = 160
     dead: Mapping[str, Look] = {}  # the last looks of those that died while watched
     upcoming: Sequence[Record] = ()  # the followed operation's events after this step
-    addresses: Mapping[str, Address] = {}  # of all nodes, whenever they died
 
 
 class Chart(NamedTuple):
@@ -421,6 +420,10 @@ class Drawing:
     combine: Callable[[Overview], Mapping[str, Look]] | None = None
     # `combine` draws no single operation, so it always receives all records
     is_state: bool = False
+    # Completes a look, given every node's address by name, whenever that node died
+    _complete: Callable[[Look, Mapping[str, Address]], Look] | None = field(
+        default=None, kw_only=True
+    )
 
     def __post_init__(self) -> None:
         hues = get_args(Hue)

@@ -20,7 +20,7 @@ from p2pkit.cluster.telemetry.default_drawing import (
 )
 from p2pkit.cluster.telemetry.overlay import Member, Names
 from p2pkit.cluster.telemetry.reporter import checked_look
-from p2pkit.core import Address, Contact, Record
+from p2pkit.core import Contact, Record
 from p2pkit.core.description import Drawing, Look, Overview, State
 from p2pkit.observe.frames import HUES, Legend, NodeLook, Samples, Scene
 from p2pkit.protocols.registry import find_description
@@ -142,8 +142,10 @@ class LookTracker:
             for name, error in self._errors.items()
             if name in living
         ]
-        addresses = {name: x.address for name, x in members.items() if x.address}
-        looks = self._combined_looks(addresses, living, now_s, errors)
+        looks = self._combined_looks(ids, living, now_s, errors)
+        if complete := self._drawing._complete:
+            addresses = {name: x.address for name, x in members.items() if x.address}
+            looks = {name: complete(look, addresses) for name, look in looks.items()}
         looks |= self._set_aside(ids, looks, scene)
         if self._is_blank(looks) and not (scene.looks or errors):
             return {}
@@ -168,7 +170,7 @@ class LookTracker:
 
     def _combined_looks(
         self,
-        addresses: Mapping[str, Address],
+        ids: Mapping[str, int],
         living: dict[str, int],
         now_s: float,
         errors: list[str],
@@ -182,19 +184,17 @@ class LookTracker:
         dead = {
             name: look
             for name, look in self._reported.items()
-            if name in addresses and name not in living
+            if name in ids and name not in living
         }
         records = self._records
         bits = self._id_bits
         upcoming = self._upcoming
-        overview = Overview(
-            dict(looks), living, records, now_s, bits, dead, upcoming, addresses
-        )
+        overview = Overview(dict(looks), living, records, now_s, bits, dead, upcoming)
         try:
             looks |= self._drawing.combine(overview)
         except Exception as error:  # noqa: BLE001  # the picture shows it
             errors.append(f"combine: {type(error).__name__}: {error}")
-        unknown = [name for name in looks if name not in addresses]
+        unknown = [name for name in looks if name not in ids]
         errors.extend(f"combine: there is no node {name!r}" for name in unknown)
         return looks
 
@@ -347,9 +347,11 @@ class LookTracker:
         colors = (
             colors | {k: color for k, color in old.colors.items() if k in used} | colors
         )
+        # A node without a color of its own is drawn in a blue too.
+        plain = [HUES["blue"]] * any(look.color == "" for look in looks.values())
         for name in used:
             if name and name not in colors and name not in HUES:
-                counts = Counter(colors.values())
+                counts = Counter([*colors.values(), *plain])
                 colors[name] = min(HUES.values(), key=counts.__getitem__)
         if error and not self._has_warned:
             self._has_warned = True

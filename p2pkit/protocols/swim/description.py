@@ -1,9 +1,10 @@
 """SWIM and Serf: actions, scene and tables, see `core.description`."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from ipaddress import ip_address
 
+from p2pkit.core import Address
 from p2pkit.core.description import (
     Actor,
     Chart,
@@ -124,18 +125,12 @@ def _look(node: Swim) -> Look:
     )
 
 
-def _add_cells(overview: Overview) -> dict[str, Look]:
-    """Show each membership list as one square for each node, in the order of names."""
-    addresses = [address for _, address in sorted(overview.addresses.items())]
-    if len(addresses) > MAX_CELLS:
-        return {}
-    return {
-        name: look._replace(
-            color=MEMBER, cells=[look.sees.get(address, "") for address in addresses]
-        )
-        for name, look in overview.looks.items()
-        if look.sees
-    }
+def _with_cells(look: Look, addresses: Mapping[str, Address]) -> Look:
+    """Show a membership list as one square for each node, in the order of names."""
+    if not look.sees or len(addresses) > MAX_CELLS:
+        return look
+    cells = [look.sees.get(addresses[name], "") for name in sorted(addresses)]
+    return look._replace(color=MEMBER, cells=cells)
 
 
 def _serf_look(node: Serf) -> Look:
@@ -217,8 +212,7 @@ _SWIM = Description(
         Chart("Entries in all membership lists", "total"),
         colors={"alive": "blue", "suspect": "yellow", "dead": "red", MEMBER: "blue"},
         edges={"suspect": "yellow"},
-        combine=_add_cells,
-        is_state=True,
+        _complete=_with_cells,
     ),
     tables=_tables,
     colors=("Ping", "Ack", "IndirectPing", "Suspect", "Dead", "Compound"),
