@@ -41,6 +41,7 @@ PIECES = 48
 SEEDER = "seeder"
 LEECHER = "leecher"
 FREE_RIDER = "free rider"
+UNLISTED = "in no swarm"
 TRACKER = "tracker"
 
 
@@ -240,7 +241,8 @@ def _tracker_look(node: Tracker) -> Look:
     )
     listed = {peer: Look(role, group=swarm) for _, peer, swarm, role in entries}
     badge = f"tracker of {len(listed)} peers" * bool(listed)
-    return Look(TRACKER * bool(listed), badge, data=(node.ctx.me.address, listed))
+    color = TRACKER if listed else UNLISTED
+    return Look(color, badge, data=(node.ctx.me.address, listed))
 
 
 def _draw_swarms(overview: Overview) -> dict[str, Look]:
@@ -286,7 +288,7 @@ _TRACKER = Description(
     scene=Scene(protocol=Announcer),
     drawing=Drawing(
         _tracker_look,
-        colors={TRACKER: "purple", SEEDER: "green", LEECHER: "blue"},
+        colors={TRACKER: "purple", SEEDER: "green", LEECHER: "blue", UNLISTED: "gray"},
         combine=_draw_swarms,
         is_state=True,
     ),

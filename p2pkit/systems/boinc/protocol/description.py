@@ -13,6 +13,7 @@ from p2pkit.core.description import (
     PanelTable,
     Scene,
     Script,
+    Stage,
     expect,
 )
 from p2pkit.protocols.placement import line_up
@@ -34,11 +35,10 @@ SHOWN_UNITS = 24
 """How many of the latest work units are drawn."""
 
 
-def submit(node: Actor, text: str = "hello", units: int = 2) -> Script:
+def submit(stage: Stage, text: str = "hello", units: int = 2) -> Script:
     """Have the project send work units to volunteers and validate their results."""
     require_between("units", units, 1, 100)
-    stage = node.stage
-    project = node.stage[0]
+    project = stage[0]
     inputs = [f"{text} {number}".encode() for number in range(units)]
     batch = yield project.submit(PROGRAM, inputs)
 
@@ -129,7 +129,7 @@ DESCRIPTIONS = {
         ),
         actions=(submit, become),
         scene=Scene(
-            random_workload(submit),
+            random_workload(lambda node, word: submit(node.stage, word)),
             nodes=12,
             min_nodes=4,
             options={"gflop": 1.0, "gflops": 1.0, "deadline_s": 10.0},

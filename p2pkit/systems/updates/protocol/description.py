@@ -12,6 +12,7 @@ from p2pkit.core.description import (
     PanelTable,
     Scene,
     Script,
+    Stage,
     Trail,
     expect,
 )
@@ -42,10 +43,9 @@ def share(node: Actor, name: str = "hello.whl") -> Script:
     return f"{node} offers {name}."
 
 
-def release(node: Actor, name: str = "tool.whl") -> Script:
+def release(stage: Stage, name: str = "tool.whl") -> Script:
     """Have the publisher, n00, sign a new version; wait until every node has it."""
-    stage = node.stage
-    node = node.stage[0]
+    node = stage[0]
     is_ours = stage.config.key == public_key(SECRET).hex()
     expect(is_ours, "only the publisher can sign here: call release(secret) in Python")
     yield from share(node, name)
@@ -124,7 +124,7 @@ DESCRIPTIONS = {
         ),
         actions=(release, refresh, share),
         scene=Scene(
-            lambda stage: release(stage[0], "app.whl"),
+            lambda stage: release(stage, "app.whl"),
             period_s=4.0,
             latency_s=0.15,
             edges=("active",),
