@@ -1,5 +1,9 @@
 """With a call shown, each node of every demo has a color that the legend explains."""
 
+import re
+from itertools import combinations
+from math import dist
+
 import pytest
 
 from p2pkit import watch
@@ -11,7 +15,7 @@ from tests.systems.scene_user import User
 
 pytestmark = [pytest.mark.browser, pytest.mark.slow]
 
-QUICK = "dynamo", "floodsub", "kademlia"
+QUICK = "dynamo", "storage", "kademlia"
 
 DRAWN = """async (view) => {
     view.player.rest();
@@ -35,21 +39,37 @@ DRAWN = """async (view) => {
         has_tip: scene.tips.has(name),
         is_attacker: scene.isAttacker(name),
     }));
-    return { rows, nodes, hues: scene.legend.hues };
+    const ends = '[data-look="caller"], [data-look="result"]';
+    const filled = `${ends}, [data-look="useful"]`;
+    const figure = [...view.figure.element.querySelectorAll(filled)]
+        .map((node) => ({
+            name: node.dataset.node,
+            look: node.dataset.look,
+            fill: node.querySelector("circle:last-of-type").getAttribute("fill"),
+            ring: node.querySelector("circle").getAttribute("stroke"),
+        }));
+    const { summary, route } = view.player;
+    const { hues } = scene.legend;
+    return { rows, nodes, figure, hues, summary, caller: route?.caller };
 }"""
 
-CALL_MARKS = "caller", "gave the result"
+CALL_MARKS = {"caller": "caller", "result": "gave the result"}
+"""The legend's words for the looks of the figure's nodes that have a ring."""
+
+MIN_DISTANCE = 60
+"""In RGB. The blue of a state and that of a plain node are 46 apart, and look alike."""
 
 
 def show_a_call(user):
-    """Press the first action that succeeds at a node, and wait for its picture."""
+    """Press the first action at a node, and wait for its picture."""
     cluster = user.cluster
     user.wait(3)
     user.pause_workload()
     ended = []
     director(cluster).listeners.append(ended.append)
     action = director(cluster).description.actions[0].__name__
-    node = cluster[min(3, len(cluster) - 1)].name
+    index = 0 if action == "send_segment" else 3  # only the source streams
+    node = cluster[min(index, len(cluster) - 1)].name
     User.do(user, "act", action=action, node=node, values={})
     user.until(lambda: any(outcome.name == action for outcome in ended), 120)
     user.wait(2)
@@ -72,9 +92,23 @@ def check_colors(drawn):
         elif category == "":
             borrowed = [x for x in categories if colors.get(x) == node["fill"]]
             assert not borrowed, (node, colors)
-    for text in set(CALL_MARKS) & set(colors):
+    fills = {node["fill"] for node in drawn["nodes"] if node["category"] in colors}
+    fills |= {colors["alive"]} if "alive" in colors else set()
+    for pair in combinations(sorted(fills), 2):
+        assert dist(*(bytes.fromhex(x[1:]) for x in pair)) > MIN_DISTANCE, colors
+    for text in set(CALL_MARKS.values()) & set(colors):
         filled = [row["text"] for row in rows if row["mark"] == "dot"]
         assert not [x for x in filled if colors[x] == colors[text]], (text, colors)
+
+
+def check_figure(drawn):
+    """The legend below the overlay also holds for the figure beside it."""
+    fills = {node["name"]: node["fill"] for node in drawn["nodes"]}
+    colors = {row["text"]: row["color"] for row in drawn["rows"]}
+    for node in drawn["figure"]:
+        assert node["fill"] == fills[node["name"]], node
+        if (text := CALL_MARKS.get(node["look"])) in colors:
+            assert node["ring"] == colors[text], node
 
 
 @pytest.mark.parametrize(
@@ -97,3 +131,7 @@ def test_a_node_has_the_color_of_its_state(demo, visitor, tmp_path):
         user.take_picture()
 
     check_colors(drawn)
+    check_figure(drawn)
+    assert drawn["summary"]
+    if drawn["caller"]:
+        assert re.search(r"n\d+", drawn["summary"])[0] == drawn["caller"]

@@ -230,7 +230,7 @@ def with_route(picture: Picture, route: Route) -> Picture:
         )
         for arrow in sorted(arrows, key=lambda arrow: (arrow.leads, arrow.number))
     ]
-    if _has_own_colors(picture, route):
+    if has_own_colors(picture, route):
         route = _with_rings_only(route, picture.legend)
     else:
         picture, route = _with_fills(picture, route)
@@ -257,7 +257,7 @@ def _with_outsider(picture: Picture, name: str) -> Picture:
     return picture._replace(dots=(*picture.dots, dot), caption=caption)
 
 
-def _has_own_colors(picture: Picture, route: Route) -> bool:
+def has_own_colors(picture: Picture, route: Route) -> bool:
     """Return whether a node's color says something; the caller's usual one aside."""
     plain = {*STATE_COLORS.values(), ATTACKER_COLOR}
     caller = route.named[0], CALLER_COLOR

@@ -50,9 +50,13 @@ def small_text(words: str, x: float, y: float, anchor: str = "middle") -> str:
 
 def text_on(fill: str, words: str, x: float, y: float) -> str:
     """Return centered text in the color that is legible on `fill`, a ``#rrggbb``."""
+    return text(x, y, words, fill=INK if is_light(fill) else "#fff")
+
+
+def is_light(fill: str) -> bool:
+    """Return whether a color, given as ``#rrggbb``, needs dark text."""
     red, green, blue = bytes.fromhex(fill[1:])
-    is_light = 0.299 * red + 0.587 * green + 0.114 * blue > 140
-    return text(x, y, words, fill=INK if is_light else "#fff")
+    return 0.299 * red + 0.587 * green + 0.114 * blue > 140
 
 
 def box(

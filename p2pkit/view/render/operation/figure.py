@@ -1,6 +1,6 @@
 """The whole picture of an operation: its sentence, its route, and a bar of its cost."""
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from typing import Any, NamedTuple
 
 from p2pkit.calls.attack import attack_of
@@ -10,7 +10,7 @@ from p2pkit.observe.frames import Scene
 from p2pkit.observe.paths import Hop
 from p2pkit.protocols.wording import counted
 from p2pkit.view.model.layout import id_bits, id_fraction
-from p2pkit.view.model.picture import PART_COLORS
+from p2pkit.view.model.picture import PART_COLORS, NodeMarker
 from p2pkit.view.render.operation.by_hop import draw_by_hop
 from p2pkit.view.render.operation.by_id import draw_id_tree, draw_ring
 from p2pkit.view.render.operation.sheet import (
@@ -98,10 +98,12 @@ def draw_figure(
     hints: Iterable[str | None],
     layout: str | None,
     scene: Scene,
+    dots: Collection[NodeMarker] = (),
 ) -> Figure:
     """Draw a summary among a graph's nodes, to stand beside a scene in a `layout`.
 
     `hints` are the protocol's layout and the kinds of its edges, see `ID_SPACES`.
+    Nodes take their colors from `dots`, if given.
     """
     bar = _cost_bar(summary)
     if not summary.forward:
@@ -111,7 +113,7 @@ def draw_figure(
     space = _id_space(summary, ids, hints)
     routes = []
     for width in BESIDE_WIDTH, WIDTH:
-        sheet = Sheet(summary, width)
+        sheet = Sheet(summary, width, dots)
         _draw_route(sheet, ids, bits, _alive(graph), space)
         routes.append(arrow_tips() + sheet.svg())
     is_ring = space is draw_ring and layout in RING_LAYOUTS

@@ -4,6 +4,7 @@ Their ``data-`` attributes let ``static/modules/figure.js`` replay, drag and cli
 Each role has a shape or a dash pattern as well as a color.
 """
 
+from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Literal
 
@@ -11,8 +12,8 @@ from p2pkit.calls.path_summary import FIRST_COPIES_ONLY, by_level
 from p2pkit.calls.summary import CallMessage, CallSummary, Role
 from p2pkit.observe.frames import HUES
 from p2pkit.view.model.layout import Position
-from p2pkit.view.model.picture import ROLE_COLORS
-from p2pkit.view.render.shapes import box, text
+from p2pkit.view.model.picture import ROLE_COLORS, NodeMarker
+from p2pkit.view.render.shapes import box, is_light, text
 from p2pkit.view.text import escape
 
 # What JupyterLab leaves for the picture on a small laptop.
@@ -46,6 +47,9 @@ DASHES = {"wasted": "5 2", "lost": "4 4", "other": "1.5 3"}
 Look = Role | Literal["caller", "idle"]
 FILLS = ROLE_COLORS | {"useful": HUES["blue"], "caller": HUES["orange"], "idle": PALE}
 
+FILLED_LOOKS = "caller", "useful", "result"
+"""Those of the nodes that take their colors from the overlay, if it has its own."""
+
 Curve = tuple[Position, Position, Position, Position]
 """The start, the two control points and the end of a cubic curve."""
 
@@ -62,9 +66,14 @@ class Spot:
 
 
 class Sheet:
-    """The SVG elements of one summary, in layers."""
+    """The SVG elements of one summary, in layers.
 
-    def __init__(self, summary: CallSummary, width: int = WIDTH) -> None:
+    `dots` are the nodes of the overlay beside it, if the protocol colors those.
+    """
+
+    def __init__(
+        self, summary: CallSummary, width: int = WIDTH, dots: Iterable[NodeMarker] = ()
+    ) -> None:
         self.summary = (
             by_level(summary) if FIRST_COPIES_ONLY in summary.notes else summary
         )
@@ -74,6 +83,7 @@ class Sheet:
         self.row_title = "hop" if are_hops else "level"
         self.width = width
         self.is_narrow = width < WIDTH  # it has no room for details
+        self._dots = {dot.name: dot for dot in dots}
         self.ground: list[str] = []
         self._links: list[str] = []
         self._marks: list[str] = []
@@ -128,6 +138,8 @@ class Sheet:
         elif size >= MIN_FONT_PX and not (is_long and has_room):
             inks = {"useful": ON_DARK, "result": ON_DARK, "idle": MUTED}
             ink = INK if look in ("lost", "other") else inks.get(look, ON_LIGHT)
+            if dot := self._dot_of(spot, look):
+                ink = ON_LIGHT if is_light(dot.fill) else ON_DARK
             label = text(spot.x, spot.y, spot.name, size, ink)
         elif fits_beside:
             left = spot.x + radius + 3
@@ -142,12 +154,17 @@ class Sheet:
         label = text(left, spot.y, spot.name, IDLE_FONT_PX, INK, "start")
         self._add_node(spot, spot.radius, "idle", label)
 
+    def _dot_of(self, spot: Spot, look: Look) -> NodeMarker | None:
+        return self._dots.get(spot.name) if look in FILLED_LOOKS else None
+
     def _add_node(self, spot: Spot, radius: float, look: Look, label: str) -> None:
         name = escape(spot.name)
+        shape = disc(spot.x, spot.y, radius, look, self._dot_of(spot, look))
         element = (
             f'<g data-node="{name}" data-spot="{self._number(spot)}" '
-            f'data-at="{spot.x:.1f} {spot.y:.1f}" {_timing(spot.message)}>'
-            f"<title>{name}</title>{disc(spot.x, spot.y, radius, look)}{label}</g>"
+            f'data-at="{spot.x:.1f} {spot.y:.1f}" {_timing(spot.message)} '
+            f'data-look="{look}">'
+            f"<title>{name}</title>{shape}{label}</g>"
         )
         self._nodes.append((radius, element))
 
@@ -203,21 +220,21 @@ def _name_tag(spot: Spot, radius: float) -> str:
     return tag + text(spot.x, y, spot.name, TAG_FONT_PX, INK)
 
 
-def disc(x: float, y: float, radius: float, look: Look) -> str:
-    """Return the shape of a node."""
-    color = FILLS[look]
+def disc(
+    x: float, y: float, radius: float, look: Look, dot: NodeMarker | None = None
+) -> str:
+    """Return the shape of a node, in the colors of its `dot` if it has one."""
+    color = dot.fill if dot else FILLS[look]
     if look == "wasted":
         side = 1.84 * radius
         return box(x - side / 2, y - side / 2, side, side, color, 0.4 * radius)
     circle = f'<circle cx="{x:.1f}" cy="{y:.1f}"'
-    outline = f'fill="{PAPER}" stroke="{color}" stroke-width="1.5"'
-    styles = {
-        "caller": f'fill="{color}" stroke="{INK}" stroke-width="1.5"',
-        "lost": f'{outline} stroke-dasharray="3 2"',
-        "other": outline,
-    }
+    rim = dot.ring if dot and dot.is_ringed else color
+    outline = f'fill="{PAPER}" stroke="{rim}" stroke-width="1.5"'
+    styles = {"lost": f'{outline} stroke-dasharray="3 2"', "other": outline}
     style = styles.get(look, f'fill="{color}"')
-    ring = f'{circle} r="{radius + 2.5:.1f}" {outline}/>' if look == "result" else ""
+    is_end = look in ("caller", "result")
+    ring = f'{circle} r="{radius + 2.5:.1f}" {outline}/>' if is_end else ""
     return f'{ring}{circle} r="{radius:.1f}" {style}/>'
 
 

@@ -293,7 +293,8 @@ export class Drawing {
     const below = this.living.some(([, look]) => look.cells) ? 1.8 * rim : rim;
     const hasGroups = this.view.guide?.hasGroups || this.living.some(([, look]) => look.group);
     const above = hasGroups ? rim + BOX_MARGIN * SCALE : rim;
-    return [...this.points, ...around].flatMap(([x, y]) => [[x - rim, y - above], [x + rim, y + below]]);
+    const beside = this.axis && this.living.some(([, look]) => look.keys) ? 2 * rim : rim; // keys lie outside a ring
+    return [...this.points, ...around].flatMap(([x, y]) => [[x - beside, y - above], [x + beside, y + below]]);
   }
 
   // In pixels, with its margin.

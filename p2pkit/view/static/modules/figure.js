@@ -2,11 +2,20 @@
 // it up to the player's step, and lets the reader click, drag and zoom.
 
 import { button, hasChanged, make } from "./dom.js";
+import { inkOn } from "./shapes.js";
 
 const { DOMPoint } = globalThis;
 
 const DRAG_PX = 4; // a shorter move is a click
 const MAX_ZOOM = 12;
+const FILLED_NODES = '[data-look="caller"], [data-look="useful"], [data-look="result"]';
+
+// Without a color, the attribute gets back the one that Python drew.
+function recolor(element, attribute, color) {
+  if (!element) return;
+  element.dataset[attribute] ??= element.getAttribute(attribute);
+  element.setAttribute(attribute, color ?? element.dataset[attribute]);
+}
 
 export class Figure {
   constructor(view) {
@@ -85,6 +94,28 @@ export class Figure {
     }
     this.draw(this.isShown ? parts[size === "figure" ? "wide_route" : "route"] : "");
     this.mark();
+    this.colorNodes();
+  }
+
+  // One legend serves both pictures, so the nodes follow an overlay that keeps its own colors.
+  colorNodes() {
+    const { scene, looks, settings, player } = this.view;
+    if (!this.svg || !player.route) return;
+    const keepsColors = !looks.hasRouteFills;
+    const nodes = this.all(FILLED_NODES);
+    const fills = nodes.map(({ dataset }) => {
+      const node = scene.nodes.get(dataset.node);
+      return keepsColors && node ? looks.fill(scene, node, settings) : null;
+    });
+    const rings = Object.keys(player.route.spare_colors).map((usual) => [usual, looks.endColor(usual)]);
+    if (!hasChanged(this.svg, [fills, rings])) return;
+    nodes.forEach((node, i) => {
+      const ring = node.querySelector("circle:has(+ circle)");
+      const usual = ring?.dataset.stroke ?? ring?.getAttribute("stroke");
+      recolor(ring, "stroke", new Map(rings).get(usual));
+      recolor(node.querySelector("circle:last-of-type"), "fill", fills[i]);
+      recolor(node.querySelector("circle + text"), "fill", fills[i] && inkOn(fills[i]));
+    });
   }
 
   draw(source) {
