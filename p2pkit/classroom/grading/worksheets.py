@@ -7,9 +7,9 @@ unless one of the messages below applies.
 A student may upload between the worksheet and the download. The dates inside the zip
 say when it was made, however long its transfer took and whenever it was copied. A
 worksheet that is older, or that lists a later upload, gives only an interval. The dates
-have no zone, so the teacher is asked for the server's if it could make a worksheet the
-older file. They miss an old worksheet that was edited or copied, a zip that was packed
-again, and a copy from a server whose unstated zone is ahead of the course's.
+have no zone, so the teacher is asked for the server's if it could change a penalty.
+They miss an old worksheet that was edited or copied, and a zip that was packed again.
+Unless that zone is stated, they can also miss an upload between a zip and its copy.
 """
 
 from __future__ import annotations
@@ -176,13 +176,17 @@ class Worksheets:
         path = self._path(counts.lab)
         if text == "" and path:
             saved_s = path.stat().st_mtime
-            is_newer = saved_s >= min(map(self._download_s, counts.sightings))
+            is_newer = saved_s >= min(map(self._latest_s, counts.sightings))
             return f"{NOT_LISTED}, or decide under [attempts]" if is_newer else ""
         listed_s = unix_time(text or "", self.settings)
-        downloads_s = [
-            upload.date
+        uploads = [
+            upload for upload in uploads if upload.attempt.label.platform == "moodle"
+        ]
+        downloads_s = [upload.date for upload in uploads] + [
+            self._latest_s(sighting)
             for upload in uploads
-            if upload.attempt.label.platform == "moodle"
+            for sighting in upload.attempt.sightings
+            if sighting.download in self.downloads
         ]
         if not listed_s or _is_before(listed_s, max(downloads_s, default=inf)):
             return ""
@@ -211,7 +215,7 @@ class Worksheets:
                 own |= snapshot.before_download(other.listed)
         own -= taken
         earliest = max(snapshot.before_download(stale) | taken, default=-inf)
-        time = Interval(earliest, saved_s)
+        time = Interval(earliest, min(saved_s, max(listed - taken, default=inf)))
         if own:
             time = Interval(min(own), max(own))
             doubt = ""
@@ -268,14 +272,20 @@ class Worksheets:
         """Return how long before its download a worksheet may have been saved."""
         if not sighting.worksheet_s:
             return 0.0
-        made_s = self._download_s(sighting, 0)
-        lead_s = made_s - sighting.worksheet_s
-        is_prompt = lead_s >= -PROMPT_S
-        if self.settings.server_timezone or is_prompt or self._has_own_date(sighting):
+        lead_s = self._download_s(sighting, 0) - sighting.worksheet_s
+        if lead_s >= -PROMPT_S or self._has_own_date(sighting):
             return lead_s
+        return self._latest_s(sighting, 0) - sighting.worksheet_s
+
+    def _latest_s(self, sighting: Sighting, margin_s: float = MARGIN_S) -> float:
+        """Return the latest `_download_s` in any zone that the server may have."""
+        made_s = self._download_s(sighting, margin_s)
+        if self.settings.server_timezone or made_s == inf:
+            return made_s
         # A zip that arrived hours after its dates is a copy, or is from another zone.
-        delay_s = min(self._saved[sighting.download] - made_s, MAX_ZONE_OFFSET_S)
-        return lead_s + max(0, delay_s - delay_s % ZONE_STEP_S)
+        saved_s = max(made_s, self._saved[sighting.download])
+        delay_s = min(saved_s - self._download_s(sighting, 0), MAX_ZONE_OFFSET_S)
+        return min(saved_s, made_s + delay_s - delay_s % ZONE_STEP_S)
 
     def _has_own_date(self, sighting: Sighting) -> bool:
         """Return whether a file is dated at its listed time, as some servers do."""

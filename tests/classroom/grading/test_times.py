@@ -218,6 +218,17 @@ def test_asks_for_a_zone_that_could_make_the_worksheet_old(term, zone, points) -
     assert term.points() == {"ada": points}
 
 
+@pytest.mark.parametrize(("due", "points"), [("06:00", 100), ("04:00", None)])
+def test_a_server_in_the_west_withholds_no_punctual_grade(term, due, points) -> None:
+    name = saved_after_packing(term, 8 * 3600 + 60, 8 * 3600 + 20)
+    settings = SETTINGS.replace("12-07", f"12-09T{due}:00")
+    term.write("course.toml", f'timezone = "UTC"\n{settings}')
+    # By the zip's dates, which lag by eight hours, this follows the download.
+    term.worksheet("sheet.csv", 11, {"ada": ("", datetime(2026, 12, 9, 5))})
+    term.grade(name)
+    assert term.points() == {"ada": points}
+
+
 @pytest.mark.parametrize("copy_day", [3, 6])
 def test_a_copy_keeps_its_place_among_the_downloads(term, copy_day) -> None:
     draft = download(term, "ada", 50, 2)
