@@ -41,6 +41,13 @@ def take_over(protocol: Any, handover: Handover) -> None:
             raise LocalProtocolError(reason)
         protocol.restore(handover.saved)
         return
+    state = state_of(kind)
+    if state is None or state.keys != handover.attribute:  # it may mean other things
+        reason = (
+            f"{kind.__name__} does not have State(keys={handover.attribute!r}) in its "
+            "description, as the room's class has"
+        )
+        raise LocalProtocolError(reason)
     values = getattr(protocol, handover.attribute, None)
     if not isinstance(values, dict):
         reason = (

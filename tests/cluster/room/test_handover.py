@@ -40,6 +40,18 @@ class WithoutDict(Shelf):
         self.values = []
 
 
+class Unrelated(Shelf):
+    description = None
+
+
+def test_a_dict_that_only_has_the_same_name_is_left_alone(caplog):
+    with hall_of(Shelf, 2) as hall:
+        hall.room[0].keep(1, b"a")
+
+        assert hall.join("Ada", Unrelated).sizes() == {}
+        assert "does not have State(keys='values')" in caplog.text
+
+
 @pytest.mark.parametrize(
     "kind",
     [
