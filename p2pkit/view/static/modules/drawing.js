@@ -189,7 +189,7 @@ export class Drawing {
     const badge = radius < LEGIBLE_PX[2] && lines.length > 1 && this.axis ? lines.slice(-1) : lines;
     const fits = guide || (radius >= LEGIBLE_PX[1] && badge.every((line) => line.length <= MAX_LETTERS));
     if (!fits) return badge.length && badge[0].length <= MAX_SMALL_BADGE ? [] : [name];
-    return node.state === "dead" && !this.viewer?.sees ? [name, ...badge.slice(0, -1), "crashed"] : [name, ...badge];
+    return node.state === "dead" && !this.viewer?.sees ? [name, ...badge.slice(0, -1), "dead"] : [name, ...badge];
   }
 
   findViewer() {
