@@ -1,6 +1,9 @@
 """The error for a message whose field does not match its annotation."""
 
 import re
+from collections.abc import Callable
+from contextvars import ContextVar
+from functools import partial
 from types import NoneType, UnionType
 from typing import Annotated, Any, Literal, Union, get_args, get_origin
 
@@ -16,9 +19,33 @@ _WRONG_TYPE = re.compile(
 
 _FIELD_IN_PATH = re.compile(r"`\$(?:\.(?P<name>[^.\[`]+)|\[(?P<index>\d+)\])")
 
+IS_DELIBERATE = ContextVar("is_deliberate", default=False)
+"""Whether a wrong type is meant to reach the receiver, and so gets only a warning."""
 
-class WrongFieldType(LocalProtocolError):
+
+class WrongFieldType(LocalProtocolError, TypeError):
     """A message cannot be sent, since a field does not hold its declared type."""
+
+
+def encode_hostile(codec: Any, message: Any) -> bytes:
+    """Encode the message of an attack or a test, in which a wrong type is no mistake.
+
+    The codec may be a user's own, around a `MsgpackCodec`.
+    """
+    token = IS_DELIBERATE.set(True)
+    try:
+        data: bytes = codec.encode(message)
+    finally:
+        IS_DELIBERATE.reset(token)
+    return data
+
+
+def encoder_of(protocol_class: Any) -> Callable[[Any], bytes]:
+    """Return the function that encodes what the nodes of a class send."""
+    if getattr(protocol_class, "is_attacker", False):
+        return partial(encode_hostile, protocol_class.codec)
+    encode: Callable[[Any], bytes] = protocol_class.codec.encode
+    return encode
 
 
 def is_wrong_type(error: Exception) -> bool:

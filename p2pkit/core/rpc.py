@@ -148,6 +148,8 @@ class Rpc:
         """Leave a request unanswered; report why, unless it is an ordinary failure."""
         if isinstance(error, RemoteProtocolError):
             raise error  # the driver counts it
+        if isinstance(error, WrongFieldType):
+            raise error  # a bug in the class, which crashes its node
         if not isinstance(error, RequestTimeout | PeerUnreachable | Canceled):
             self._report_lost(request, error, "catch that error if it is expected")
 

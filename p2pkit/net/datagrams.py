@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import errno
 import socket
+from collections.abc import Callable
 from time import monotonic
 from typing import TYPE_CHECKING, Any
 
@@ -291,8 +292,8 @@ class DatagramContext(NetContext):
 
     __slots__ = ("_faults", "_gate")
 
-    def __init__(self, node: DatagramNode, codec: Codec) -> None:
-        super().__init__(node, codec)
+    def __init__(self, node: DatagramNode, encode: Callable[[Any], bytes]) -> None:
+        super().__init__(node, encode)
         self._faults = node.network.faults
         self._gate = node.network.gate
 

@@ -24,6 +24,7 @@ from p2pkit.core import (
     format_address,
 )
 from p2pkit.core._attributes import note_initial_attributes
+from p2pkit.core._field_errors import encoder_of
 from p2pkit.core._own_settings import own_settings
 from p2pkit.core.addresses import OUTSIDE_CLUSTER, require_confined
 from p2pkit.core.driver import USE_ADDRESS, NodeTimer, OnRecord, seeded
@@ -383,15 +384,15 @@ def _sockets(carrier: str, listen: Address) -> tuple[socket.socket, ...]:
 def _make_node(
     network: Network, name: str, kind: Any, me: Contact, socks: Sequence[socket.socket]
 ) -> tuple[NetNode, NetContext]:
-    codec = kind.codec
+    encode = encoder_of(kind)
     if kind.carrier == "both":
         both = streams.DualNode(network, name, me, (socks[0], socks[1]), kind)
-        return both, streams.DualContext(both, codec)
+        return both, streams.DualContext(both, encode)
     if kind.carrier == "stream":
         stream_node = streams.StreamNode(network, name, me, socks[0], kind)
-        return stream_node, streams.StreamContext(stream_node, codec)
-    node = DatagramNode(network, name, me, socks[0], codec)
-    return node, DatagramContext(node, codec)
+        return stream_node, streams.StreamContext(stream_node, encode)
+    node = DatagramNode(network, name, me, socks[0], kind.codec)
+    return node, DatagramContext(node, encode)
 
 
 def _require_free(network: Network, name: str, listen: Address) -> None:

@@ -22,7 +22,6 @@ import msgspec
 from p2pkit.core import Address, Contact, Event, Node, TransportError, format_address
 from p2pkit.core.driver import RECEIVE_BUFFER_BYTES, NodeTimer, Socket
 from p2pkit.core.errors import close_on_error
-from p2pkit.core.message import Codec
 from p2pkit.faults import Packet, Verdict
 
 if TYPE_CHECKING:
@@ -116,10 +115,10 @@ class NetContext:
     __slots__ = ("_encode", "_network", "_node", "_sent", "me", "rng")
     runs_on_asyncio = True
 
-    def __init__(self, node: NetNode, codec: Codec) -> None:
+    def __init__(self, node: NetNode, encode: Callable[[Any], bytes]) -> None:
         self.me = node.me
         self.rng = node.rng
-        self._encode = codec.encode
+        self._encode = encode
         self._sent = node.sent
         self._network = node.network
         self._node = node

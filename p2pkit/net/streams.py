@@ -701,9 +701,9 @@ class DualContext(DatagramContext):
 
     __slots__ = ("close", "connect", "send_stream")
 
-    def __init__(self, node: DualNode, codec: Codec) -> None:
-        super().__init__(node, codec)
-        streams = StreamContext(node.half, codec)
+    def __init__(self, node: DualNode, encode: Callable[[Any], bytes]) -> None:
+        super().__init__(node, encode)
+        streams = StreamContext(node.half, encode)
         self.connect = streams.connect
         self.close = streams.close
         self.send_stream = streams.send

@@ -33,6 +33,7 @@ from p2pkit.core import (
     format_address,
 )
 from p2pkit.core._attributes import note_initial_attributes
+from p2pkit.core._field_errors import encoder_of
 from p2pkit.core._own_settings import own_settings
 from p2pkit.core.addresses import OUTSIDE_CLUSTER, require_confined
 from p2pkit.core.driver import (
@@ -519,7 +520,7 @@ def _claim_address(
 def _make_node(
     sim: Simulation, name: str, kind: Any, me: Contact
 ) -> tuple[SimNode, SimContext]:
-    encode = kind.codec.encode
+    encode = encoder_of(kind)
     if kind.carrier in ("stream", "both"):
         on_streams = SimStreamNode(sim, name, me, kind)
         context_class = SimDualContext if kind.carrier == "both" else SimStreamContext

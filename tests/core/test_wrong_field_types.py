@@ -8,6 +8,7 @@ import numpy as np
 import pytest
 
 from p2pkit import Cluster
+from p2pkit.attacks.spoofing import Forged
 from p2pkit.core import (
     Address,
     Contact,
@@ -21,6 +22,7 @@ from p2pkit.core import (
     Request,
     RequestTimeout,
 )
+from p2pkit.harness import OneNode
 
 ADDRESS = "127.0.0.1", 1
 
@@ -150,6 +152,47 @@ def test_the_caller_gets_the_error_with_its_line(carrier):
         assert not cluster.counters.rejected
 
 
+class Fuzzer(Greeter):
+    is_attacker = True
+
+    def fuzz(self, victim: Address):
+        self.ctx.send(victim, Hello(5))
+
+
+@pytest.mark.filterwarnings("ignore:Hello.text has an invalid value")
+@pytest.mark.parametrize(
+    "carrier", ["virtual", pytest.param("real", marks=pytest.mark.sockets)]
+)
+def test_an_attacker_and_a_forgery_send_a_wrong_type(carrier):
+    with Cluster(Greeter, 2, 1, carrier=carrier) as cluster:
+        victim, other = cluster
+        cluster.add_attackers(Fuzzer, 1)
+
+        cluster.attackers[0].fuzz(victim.address)
+        cluster.forge([Forged(other.address, victim.address, Hello(5))])
+
+        cluster.wait_until(lambda _: sum(cluster.counters.rejected.values()) == 2)
+        with pytest.raises(LocalProtocolError):
+            victim.greet()
+
+
+def test_a_checks_neighbor_sends_a_wrong_type():
+    node = OneNode(Greeter)
+    Greeter.codec.reported.clear()
+
+    with pytest.warns(match=r"Hello\.text"):
+        node.hear(0, Hello(5))
+
+    assert "refuses it" in node.last_events()[-1]
+
+
+def test_a_value_that_cannot_be_encoded_is_a_type_error():
+    codec, note = note_of(list[float], np.zeros(2))
+
+    with pytest.raises(TypeError, match=r"Note\.body"):
+        codec.encode(note)
+
+
 class Get(Request, frozen=True):
     pass
 
@@ -172,6 +215,30 @@ class Store(Protocol):
 def test_a_reply_of_the_wrong_type_crashes_its_sender():
     with Cluster(Store, 2, carrier="virtual") as cluster:
         with pytest.raises(RequestTimeout, match=r"Store\.receive .*Got\.value"):
+            cluster[0].get()
+
+        assert cluster[1].state == "dead"
+
+
+class Forwarder(Store):
+    def receive(self, sender, message):
+        self.ctx.send(sender, Got("text"))
+
+
+class LateForwarder(Store):
+    def receive(self, sender, message):
+        return self._forward(sender)
+
+    async def _forward(self, sender):
+        await self.sleep(0.1)
+        self.ctx.send(sender, Got("text"))
+
+
+@pytest.mark.filterwarnings("ignore::p2pkit.core.CrashWarning")
+@pytest.mark.parametrize("kind", [Forwarder, LateForwarder])
+def test_a_wrong_type_in_the_handler_of_a_request_crashes_its_sender(kind):
+    with Cluster(kind, 2, carrier="virtual") as cluster:
+        with pytest.raises(RequestTimeout, match=r'n01 crashed.*Got\("text"\)'):
             cluster[0].get()
 
         assert cluster[1].state == "dead"

@@ -30,6 +30,7 @@ from p2pkit.core import (
     brief,
     format_address,
 )
+from p2pkit.core._field_errors import encode_hostile
 from p2pkit.observe.capture import ring
 from p2pkit.observe.capture.packets import import_layers
 from p2pkit.observe.capture.ring import UDP_HEADER, Follow, Outgoing
@@ -166,7 +167,7 @@ def forge(
 
     Raises `ForbiddenTarget` if a source or a destination is not a node of the cluster.
     """
-    encode = run.task.protocol_class.codec.encode
+    codec = run.task.protocol_class.codec
     targets = run.targets
     forgeries: list[Any] = [forged] if hasattr(forged, "haslayer") else list(forged)
     crafted: list[bytes] = []
@@ -178,7 +179,7 @@ def forge(
             Outgoing(
                 targets.require(forgery.source),
                 targets.require(forgery.to),
-                encode(forgery.message),
+                encode_hostile(codec, forgery.message),
             )
             for forgery in forgeries
         ]

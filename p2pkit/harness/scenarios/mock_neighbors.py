@@ -21,6 +21,7 @@ from p2pkit.core import (
     Reply,
     Request,
 )
+from p2pkit.core._field_errors import encode_hostile
 from p2pkit.core.driver import NodeTimer, seeded
 from p2pkit.core.tasks import end_step
 from p2pkit.harness.scenarios._base_class import has_derived_spec
@@ -171,8 +172,9 @@ class OneNode:
         who = self.neighbors[sender] if isinstance(sender, int) else sender
         self.ctx.log.append(LogEntry(self.ctx.now_s, "heard", message, who))
         message = self._with_tid(who, message)
+        data = encode_hostile(self.codec, message)
         try:
-            self.node.receive(who, self.codec.decode(self.codec.encode(message)))
+            self.node.receive(who, self.codec.decode(data))
             end_step(self.node)
         except RemoteProtocolError as error:
             self.ctx.log.append(LogEntry(self.ctx.now_s, "refused", error.reason))
@@ -323,7 +325,7 @@ class OneNode:
             shown_s = max(at_s, (marks[-1].at_s if marks else 0.0) + 0.001)
             ends = [names[peer], OWN_NAME]
             source, target = ends if kind == "heard" else reversed(ends)
-            data = self.codec.encode(message)
+            data = encode_hostile(self.codec, message)
             marks.append(mark_of(shown_s, source, target, message, data, self._ids))
         ids = {address: number for number, address in enumerate(names)}
         if self._ids is not None:
