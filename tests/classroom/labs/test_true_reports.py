@@ -120,6 +120,13 @@ STORED = "self.has[piece.number] = piece.data"
             "  met: a duplicate piece",
         ),
         ("lab2_search", "1.5", NO_HOP, "away, but the query's hop count says 1"),
+        ("lab2_search", "1.1", ("flood", "ttl > 0", "ttl < 0"), "not tested: but not"),
+        (
+            "lab2_search",
+            "3.2",
+            ("walkers", "walk.steps - 1", "walk.steps - 2"),
+            "at 2: nothing was sent",
+        ),
         ("lab2_search", "1.5", NO_HOP, "pass 1.1 first"),
         ("lab2_search", "1.3", TO_SENDER, "not met: at a TTL of 1"),
         (

@@ -128,12 +128,16 @@ def forwards_query(subject: Subject, case: Case) -> Verdict:
             listed(sent, node),
             FORWARD_HINT,
         ),
-        ask(
-            "but not back to the one it came from, and nowhere else",
-            bool(sent) and {packet.to for packet in sent} <= set(others),
-            "no echo",
-            listed(sent, node),
-            FORWARD_HINT,
+        only_if(
+            sent,
+            "it forwards the query to no neighbor",
+            ask(
+                "but not back to the one it came from, and nowhere else",
+                {packet.to for packet in sent} <= set(others),
+                "no echo",
+                listed(sent, node),
+                FORWARD_HINT,
+            ),
         ),
         ask(
             "once to each, with a TTL of one less and one hop more",
@@ -902,11 +906,11 @@ def walker_terminates(subject: Subject, case: Case) -> Verdict:
     me = asker.ctx.me.address
     findings = (
         ask(
-            "with its last step a walker ends",
+            "with its last step a walker ends, and not before",
             len(on) == 1 and not expired,
-            "no message where steps is 1",
-            listed(expired, node),
-            "a walker with steps=1 has used them up",
+            "no message where steps is 1, and one where it is 2",
+            f"at 1: {listed(expired, node)}; at 2: {listed(on, node)}",
+            "a walker with steps=1 has used them up, and one with 2 has not",
         ),
         ask(
             "where the title is, it ends with a hit",
