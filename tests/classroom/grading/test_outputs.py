@@ -54,6 +54,18 @@ def test_an_open_file_leaves_no_other_with_old_points(course, monkeypatch, held)
     assert "cannot update" not in course.read("report.txt")
 
 
+def test_a_read_only_table_is_kept_and_reported(course):
+    course.grade(upload(course, "ada/", 83))
+    course.write("o.csv", f"student,lab,points\nada,{SLUG},57\n")
+    Path("grades/grades.csv").chmod(0o400)
+
+    printed = course.grade("--overrides", "o.csv", status=1)
+
+    assert "grades.csv (it is read-only)" in printed
+    assert [name for name in TABLES if "57" not in course.read(name)] == ["grades.csv"]
+    assert "83" in course.read("grades.csv")
+
+
 def test_a_withheld_grade_is_null_for_programs(course):
     course.write("course.toml", ROSTER + DUE)
     course.write(f"in/ada/{SLUG}.ipynb", notebook(70))
