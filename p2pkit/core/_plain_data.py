@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from copy import copy
 from enum import Enum
-from functools import partial
+from functools import partial, reduce
 from itertools import chain, compress, count, repeat
 from operator import attrgetter, is_not, itemgetter, ne, or_
 from typing import Any
@@ -73,6 +73,17 @@ def stand_in(machinery: Any) -> str | None:
         done = getattr(machinery, "done", False)
         has_ended = done() if callable(done) else done
     return None if has_ended else ACTIVE
+
+
+def with_stand_ins(node: Any, attributes: dict[str, Any]) -> dict[str, Any]:
+    """Return a node's `dotted_attributes`, with `ACTIVE` for each running timer."""
+    empty = [name for name, value in attributes.items() if value is None]
+    return attributes | {name: stand_in(_held(node, name)) for name in empty}
+
+
+def _held(node: Any, name: str) -> Any:
+    """Return the attribute with a dotted name, or None."""
+    return reduce(lambda x, part: getattr(x, part, None), name.split("."), node)
 
 
 def _attribute_copy(node: Any, name: str, value: Any) -> Any:

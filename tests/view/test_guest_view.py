@@ -109,6 +109,24 @@ def test_a_class_with_its_own_inspect_says_what_its_state_is(room, guests):
             assert repr(view).splitlines()[2:] == ["pages = 3"]
 
 
+def test_shows_a_running_timer(room, guests):
+    class Waiting(Chat):
+        def write(self, text):
+            self.diary = self.ctx.after(1000, print)
+
+    with Guest(room.address, room.code, "Mia", Waiting) as mia:
+        mia.write("abc")
+        with watch(mia, where="still") as view:
+            assert "diary = '<active>'" in repr(view).splitlines()
+
+
+def test_saves_to_the_home_folder(guests, tmp_path):
+    with watch(guests[0], where="still") as view:
+        view.save("~/mine.html")
+
+    assert "Ines" in (tmp_path / "mine.html").read_text("utf-8")
+
+
 def test_keeps_only_the_latest_messages(guests):
     _, mia = guests
     mia.count(activity.MAX_MESSAGES + 1)

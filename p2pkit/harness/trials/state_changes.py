@@ -1,13 +1,13 @@
 """Recording of state changes and timers during a watched run in virtual time."""
 
 import sys
-from functools import partial, reduce, wraps
+from functools import partial, wraps
 from typing import Any, NamedTuple
 
 from p2pkit.cluster.control.run import ClusterRun
 from p2pkit.core import Address, Crashed, Node, Record
 from p2pkit.core._attributes import unpack
-from p2pkit.core._plain_data import stand_in
+from p2pkit.core._plain_data import with_stand_ins
 from p2pkit.core.driver import NodeTimer
 from p2pkit.harness.checkers.failed_assertions import Failure, failure_of
 from p2pkit.harness.faults.triggers import Observer
@@ -129,9 +129,8 @@ class Recording(Observer):
     def _values(self, protocol: Any) -> dict[str, Value]:
         try:
             state = state_of(protocol)
-            if not has_own_inspect(protocol):  # a timer is None there
-                empty = [name for name, value in state.items() if value is None]
-                state |= {name: stand_in(_held(protocol, name)) for name in empty}
+            if not has_own_inspect(protocol):
+                state = with_stand_ins(protocol, state)
         except Exception as error:  # noqa: BLE001  # looking must not change the run
             return {"inspect()": f"raised {error!r}"}
         return {str(name): self._value(value) for name, value in state.items()}
@@ -145,11 +144,6 @@ class Recording(Observer):
         if is_list and show(content, depth=0) == "...":  # an address has a name
             return [show(item) for item in content]
         return show(value)
-
-
-def _held(protocol: Any, name: str) -> Any:
-    """Return the attribute with a dotted name, or None."""
-    return reduce(lambda x, part: getattr(x, part, None), name.split("."), protocol)
 
 
 def _name_of(call: Any) -> str:

@@ -11,6 +11,7 @@ from p2pkit.cluster.room.activity import Activity, LoggedMessage
 from p2pkit.cluster.room.values import Classes, load_value
 from p2pkit.core import Address, Edge, Protocol, Reply, Request, format_address
 from p2pkit.core._attributes import dotted_attributes
+from p2pkit.core._plain_data import with_stand_ins
 from p2pkit.core._proxies.values import NotSerializable
 from p2pkit.core.value_text import value_text
 
@@ -88,7 +89,7 @@ class Describer:
             return None
         return {
             name: self._text(value)
-            for name, value in attributes.items()
+            for name, value in with_stand_ins(self._node.protocol, attributes).items()
             if not any(part.startswith("_") for part in name.split("."))
         }
 
