@@ -216,9 +216,8 @@ class Network:
             node, context = _make_node(self, name, protocol_class, me, socks)
             if _identity:
                 node.rng.seed(f"{self.seed}/{_identity}")
-            node.protocol = protocol_class(
-                context, own_settings(config, len(self.nodes) + 1)
-            )
+            config = own_settings(protocol_class, config, len(self.nodes) + 1)
+            node.protocol = protocol_class(context, config)
             note_initial_attributes(node.protocol)
             if saved is not None:
                 node.protocol.restore(saved)

@@ -158,7 +158,8 @@ class Simulation:
         node, context = _make_node(self, name, protocol_class, me)
         if _identity:
             node.rng.seed(f"{self.seed}/{_identity}")
-        node.run(protocol_class(context, own_settings(config, len(self.nodes) + 1)))
+        config = own_settings(protocol_class, config, len(self.nodes) + 1)
+        node.run(protocol_class(context, config))
         if saved is not None:
             node.protocol.restore(saved)
         for listeners in self._listeners(protocol_class.carrier):

@@ -1,6 +1,9 @@
 """What a node changes in its settings, no other node sees."""
 
+import copy
+import pickle
 import threading
+from dataclasses import dataclass
 from functools import reduce
 from types import MappingProxyType
 from typing import Any
@@ -63,13 +66,13 @@ def test_immutable_settings_are_not_copied(extra):
 
     config = Plain(extra)
 
-    assert own_settings(config) is config
+    assert own_settings(Store, config) is config
 
 
 def test_a_copy_keeps_callbacks_locks_and_sentinels():
     kept = Box().__init__, threading.Lock(), object()
     config = Config(extra=(Box(*kept),))
-    [box] = own_settings(config).extra
+    [box] = own_settings(Store, config).extra
 
     assert box.items is not config.extra[0].items
     assert list(map(id, box.items)) == list(map(id, kept))
@@ -86,10 +89,10 @@ def test_a_large_setting_is_copied_only_for_a_few_nodes(extra):
 def test_a_trial_reports_a_change_to_a_setting_that_is_too_large_to_copy():
     class Large(Store):
         def write(self, value):
-            self.config.extra[7] += 1
+            self.config.extra.items[7] += 1
 
     calls = {"write": lambda rng: 1}
-    trial = Trial(Large, calls, [lambda cluster: True], extra=[0] * 500_001)
+    trial = Trial(Large, calls, [lambda cluster: True], extra=Box(*[0] * 500_001))
     [verdict] = trial.play(0).undecided
 
     assert "config.extra changed" in verdict.detail
@@ -104,16 +107,99 @@ def test_a_trial_reports_a_change_to_a_setting_that_is_too_large_to_copy():
     ],
 )
 def test_a_setting_that_python_cannot_copy_is_passed_as_it_is(extra):
-    assert own_settings(Config(extra=extra)).extra is extra
+    assert own_settings(Store, Config(extra=extra)).extra is extra
 
 
 def test_an_array_is_copied_for_a_few_nodes_and_read_only_for_many():
     config = Config(extra=np.zeros(200_000))
-    own_settings(config, 3).extra[0] = 1
-    large = own_settings(config, 1000).extra
+    own_settings(Store, config, 3).extra[0] = 1
+    large = own_settings(Store, config, 1000).extra
 
     assert config.extra[0] == 0
     assert config.extra.flags.writeable
     assert np.shares_memory(large, config.extra)
     with pytest.raises(ValueError, match="read-only"):
         large[0] = 1
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        lambda table: table.pop("row"),
+        lambda table: table.update(a=1),
+        lambda table: table["row"].append(1),
+        lambda table: table["row"].__setitem__(0, 1),
+        lambda table: table["members"].add(2),
+    ],
+)
+def test_a_large_collection_is_read_only_for_many_nodes_but_its_copy_is_not(change):
+    config = Config(extra={"row": [0] * 2000, "members": {1}})
+    shared = own_settings(Store, config, 1000).extra
+
+    with pytest.raises(TypeError, match="read-only, since its setting is too large"):
+        change(shared)
+    for copied in copy.deepcopy(shared), pickle.loads(pickle.dumps(shared)):
+        assert type(copied) is dict
+        change(copied)
+        assert copied != shared
+    assert shared == config.extra == {"row": [0] * 2000, "members": {1}}
+    assert repr(shared) == repr(config.extra)
+
+
+@pytest.mark.parametrize("kind", [nx.Graph, nx.DiGraph, nx.MultiGraph])
+def test_a_large_graph_is_read_only_for_many_nodes_but_its_copy_is_not(kind):
+    graph = nx.cycle_graph(300, kind)
+    assert len(graph.nodes) == len(graph.edges) == len(graph.adj)  # caches its views
+    shared = own_settings(Store, Config(extra=graph), 1000).extra
+
+    with pytest.raises(TypeError, match="read-only"):
+        shared.remove_edge(0, 1)
+    with pytest.raises(TypeError, match="read-only"):
+        shared.nodes[0]["is_down"] = True
+    for copied in shared.copy(), copy.deepcopy(shared):
+        copied.remove_node(1)
+        assert len(copied.edges) == 298
+    assert nx.shortest_path(shared, 0, 2) == [0, 1, 2]
+    assert nx.utils.graphs_equal(shared, graph)
+
+
+@dataclass
+class Rate:
+    hz: float
+
+
+GREEDY = Box("greedy")
+SLOW = Rate(0.1)
+PAYOFFS = {Box("honest"): 3}
+extra = Box()  # the protocol uses this name only for an attribute
+
+
+class Player(Store):
+    async def recognizes(self):
+        greedy, slow, honest, _ = self.config.extra
+        return [greedy is GREEDY, slow is SLOW, honest in PAYOFFS]
+
+    def keep(self, item):
+        self.config.extra[-1].items.append(item)
+        return self.config.extra[-1].items
+
+
+@pytest.mark.parametrize("carrier", ["virtual", "real"])
+def test_an_object_that_the_protocol_names_stays_itself(carrier):
+    objects = [GREEDY, SLOW, *PAYOFFS, extra]
+
+    with Cluster(Player, 2, 1, carrier=carrier, extra=objects) as cluster:
+        assert cluster[1].recognizes() == [True, True, True]
+        assert [node.keep(1) for node in cluster] == [[1], [1]]
+
+
+def test_an_object_in_two_settings_stays_one_object():
+    class Teams(Settings, frozen=True):
+        leader: Any
+        weights: Any
+
+    leader = Box()
+    own = own_settings(Store, Teams(leader, {leader: 2}))
+
+    assert own.leader is not leader
+    assert own.weights[own.leader] == 2

@@ -16,7 +16,7 @@ from p2pkit.cluster.processes.pickler import (
     loading_problem,
     problem,
 )
-from p2pkit.cluster.processes.variables import names_in
+from p2pkit.core._named_values import names_in
 from p2pkit.core._sources import source_of
 from p2pkit.core._user_code import variables_of
 

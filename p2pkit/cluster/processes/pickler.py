@@ -38,7 +38,7 @@ from p2pkit.cluster.processes import (
 )
 from p2pkit.cluster.processes.statements import Statements
 from p2pkit.cluster.processes.unpickling import Call
-from p2pkit.cluster.processes.variables import IMPORTS, ModuleUses, names_in
+from p2pkit.cluster.processes.variables import IMPORTS, ModuleUses
 from p2pkit.cluster.processes.wrappers import (
     HINT_REDUCERS,
     WRAPPER_TYPES,
@@ -47,6 +47,7 @@ from p2pkit.cluster.processes.wrappers import (
 )
 from p2pkit.core import Id
 from p2pkit.core._inspect import get_annotations
+from p2pkit.core._named_values import names_in
 from p2pkit.core._sources import source_of
 from p2pkit.core._user_code import is_user_module
 from p2pkit.observe import _library_objects

@@ -2,18 +2,12 @@
 
 import sys
 from collections import defaultdict
-from collections.abc import Callable, Iterator
-from contextlib import suppress
-from functools import lru_cache
-from types import CellType, CodeType, FunctionType, ModuleType
+from types import FunctionType, ModuleType
 from typing import Any
-
-import cloudpickle  # type: ignore[import-untyped]
 
 from p2pkit.cluster.processes import modules
 from p2pkit.cluster.processes.unpickling import Call
 from p2pkit.core._user_code import is_user_module
-from p2pkit.core.task_methods import nested_code
 
 SKIPPED_GLOBALS = ("__builtins__", "__spec__", "__loader__", "__path__")
 
@@ -31,62 +25,6 @@ CLASS_LOOKUPS = frozenset({"pickle", "joblib", "read_pickle", "__subclasses__"})
 
 IMPORTS = frozenset({"import_module", "__import__"})
 """Code with one of these imports modules by their names."""
-
-
-def names_in(function: FunctionType) -> set[str]:
-    """Return the global and attribute names that a function uses, at any depth."""
-    codes = nested_code(function.__code__)
-    return {name for code in codes for name in code.co_names}
-
-
-@lru_cache(maxsize=4096)
-def _global_names(code: CodeType) -> list[str]:
-    """Return the names that are globals, not attributes: those that a pickle keeps."""
-    scope: dict[str, Any] = {"__name__": "__main__"}
-    cells = tuple(CellType() for _ in code.co_freevars)
-    probe = FunctionType(code, scope, closure=cells)
-    names = names_in(probe) - {"__name__", "__builtins__"}
-    scope.update(dict.fromkeys(names))
-    return sorted(
-        names.intersection(cloudpickle.loads(cloudpickle.dumps(probe)).__globals__)
-    )
-
-
-def variables_used_by(
-    function: FunctionType, is_own: Callable[[str], bool]
-) -> Iterator[tuple[str, Any]]:
-    """Yield what a function keeps between calls, also in the modules that `is_own`."""
-    code = function.__code__
-    scope = function.__globals__
-    outer = {name: scope[name] for name in _global_names(code) if name in scope}
-    for name, cell in zip(code.co_freevars, function.__closure__ or (), strict=True):
-        with suppress(ValueError):  # not assigned yet
-            outer[name] = cell.cell_contents
-    yield from outer.items()
-
-    parameters = reversed(code.co_varnames[: code.co_argcount])
-    defaults = dict(
-        zip(parameters, reversed(function.__defaults__ or ()), strict=False)
-    )
-    owner = function.__qualname__.rpartition("<locals>.")[2]
-    for name, value in (
-        defaults | (function.__kwdefaults__ or {}) | vars(function)
-    ).items():
-        yield f"{owner}.{name}", value
-
-    names = {name for name in names_in(function) if not name.startswith("__")}
-    reached = [*outer.values(), *map(sys.modules.get, modules.imported_by(function))]
-    seen = set()
-    for module in reached:
-        if (
-            type(module) is ModuleType
-            and module not in seen
-            and is_own(module.__name__)
-        ):
-            seen.add(module)
-            for name in sorted(names & vars(module).keys()):
-                reached.append(vars(module)[name])
-                yield name, reached[-1]
 
 
 class ModuleUses:

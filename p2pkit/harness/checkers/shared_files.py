@@ -37,7 +37,7 @@ class FileLog:
 
     def add(self, node: Hashable, path: str, flags: int) -> None:
         """Record that a node opened a file, with the flags of `os.open`."""
-        if flags & (os.O_WRONLY | os.O_TRUNC):
+        if flags & (os.O_WRONLY | os.O_TRUNC | os.O_APPEND):
             self._writers[path].add(node)
             return
         self._readers[path].add(node)

@@ -22,7 +22,7 @@ from types import (
 from typing import Any
 from weakref import WeakKeyDictionary
 
-from p2pkit.cluster.processes.variables import variables_used_by
+from p2pkit.cluster.processes.modules import imported_by
 from p2pkit.core._attributes import (
     SCALARS,
     collection_attributes,
@@ -30,6 +30,7 @@ from p2pkit.core._attributes import (
     is_read_by_vars,
     unpack,
 )
+from p2pkit.core._named_values import variables_used_by
 from p2pkit.core._own_settings import is_constant, large_settings
 from p2pkit.core._user_code import is_library_module
 from p2pkit.observe.verdict import Verdict
@@ -61,8 +62,8 @@ _WRAPPED = (
 _SHARED = WeakKeyDictionary[type, set[str]]()
 """The variables that runs changed, by protocol; a replay would not change them."""
 
-_TABLES = WeakKeyDictionary[type, dict[str, tuple[int, Any, bytes]]]()
-"""The size, items and digest of large tables of constants: comparing is faster."""
+_TABLES = WeakKeyDictionary[type, dict[str, tuple[Any, Any, bytes]]]()
+"""The outline, items and digest of large tables of constants: comparing is faster."""
 
 
 class _Digester(pickle.Pickler):
@@ -92,17 +93,20 @@ class _Digester(pickle.Pickler):
         if kind not in (set, frozenset, dict, list, tuple) or len(value) <= limit:
             return self._pickled(value)
         items = [] if kind in (set, frozenset) else value
-        items = list(value.values()) if kind is dict else items
+        outline = [len(value)]
+        if kind is dict:
+            items = list(value.values())
+            outline.append(next(reversed(value)))  # a new key is the last
         with suppress(Exception):  # it has no copy, or now holds what does not compare
-            size, copied, digest = self._tables[name]
-            if size == len(value) and copied == items:
+            old_outline, copied, digest = self._tables[name]
+            if old_outline == outline and copied == items:
                 return digest
         kinds = set(map(type, items))
         if all(is_read_by_vars(x) and self.is_own(x.__module__) for x in kinds):
-            return self._pickled([len(value), *kinds, *map(vars, items)])
-        digest = self._pickled([len(value), items])
+            return self._pickled([outline, *kinds, *map(vars, items)])
+        digest = self._pickled([outline, items])
         if all(map(is_constant, items)):
-            self._tables[name] = len(value), items[:], digest
+            self._tables[name] = outline, items[:], digest
         return digest
 
     def _pickled(self, value: Any) -> bytes:
@@ -167,7 +171,7 @@ def _variables(owner: Any, digester: _Digester) -> Iterator[tuple[str, Any]]:
     if isinstance(owner, FunctionType):
         # Not its `__module__`, which `functools.wraps` replaces.
         if digester.is_own(str(owner.__globals__.get("__name__"))):
-            yield from variables_used_by(owner, digester.is_own)
+            yield from variables_used_by(owner, digester.is_own, imported_by(owner))
     elif digester.is_own(str(owner.__module__)):
         digester.owners += [(base, "") for base in owner.__bases__]
         for name, value in list(vars(owner).items()):
@@ -179,7 +183,9 @@ def _variables(owner: Any, digester: _Digester) -> Iterator[tuple[str, Any]]:
 def snapshot(protocol: type, config: Any) -> Snapshot:
     """Return a digest of the data in each shared variable."""
     digester = _Digester(protocol)
-    settings = {f"config.{name}": x for name, x in large_settings(config).items()}
+    settings = {
+        f"config.{name}": x for name, x in large_settings(protocol, config).items()
+    }
     digests = {name: digester.digest(name, x) for name, x in settings.items()}
     state: Snapshot = {id(config): (config, digests)}
     known: dict[int, tuple[Any, bytes]] = {}  # many functions use one variable

@@ -153,7 +153,8 @@ class ModelNode:
         # As in a driver, the constructor draws the same values after each restart.
         rng.ids = rng.rounds = 0
         rng.begin_step(None, is_delivery=False)
-        self.protocol = self.spec.protocol(self.ctx, own_settings(self.spec.config))
+        config = own_settings(self.spec.protocol, self.spec.config)
+        self.protocol = self.spec.protocol(self.ctx, config)
         note_initial_attributes(self.protocol)
         rng.ids = max(rng.ids, before[0])
         rng.rounds = max(rng.rounds, before[1])

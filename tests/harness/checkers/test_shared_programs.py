@@ -134,6 +134,7 @@ SLOTS = [0] * 5000
 BALANCES = dict.fromkeys(range(5000), 0)
 SEEN = set(range(-5000, 0))
 WINDOW = dict.fromkeys(range(5000))
+LONG_WINDOW = dict.fromkeys(range(25_000))
 BLOCKS = [Block() for _ in range(2000)]
 append = [].append
 put = functools.partial(list.append, [])
@@ -152,6 +153,7 @@ SHARING = {
     "BALANCES": lambda node, x: BALANCES.update({1234: BALANCES[1234] + 1}),
     "SEEN": lambda node, x: SEEN.add(len(SEEN)),
     "WINDOW": lambda node, x: WINDOW.setdefault(WINDOW.popitem()[0] + 1),
+    "LONG_WINDOW": lambda node, x: LONG_WINDOW.setdefault(LONG_WINDOW.popitem()[0] + 1),
     "BLOCKS": lambda node, x: setattr(BLOCKS[1234], "parent", [BLOCKS[1234].parent]),
     "append": lambda node, x: append(x),
     "put": lambda node, x: put(x),
@@ -204,12 +206,13 @@ def test_a_file_is_shared_unless_each_node_has_its_own(tmp_path, use):
     assert play(owns, plan=[Step(0.5, "kill", (1,), lasts_s=0.1)]).holds
 
 
-def test_a_common_log_and_a_database_that_is_only_read_are_not_shared(tmp_path):
+@pytest.mark.parametrize("mode", ["a", "a+"])
+def test_a_common_log_and_a_database_that_is_only_read_are_not_shared(tmp_path, mode):
     query(tmp_path / "cities")
 
     def hook(node, value):
         query(tmp_path / "cities", "select * from t")
-        with (tmp_path / "log").open("a") as log:
+        with (tmp_path / "log").open(mode) as log:
             log.write("x")
 
     assert play(hook).holds

@@ -1,0 +1,86 @@
+"""Read-only versions of a setting that is too large to copy for each node."""
+
+import copy
+from typing import Any, NoReturn
+
+from p2pkit.core._attributes import SCALARS, form_of
+
+_GRAPH_TABLES = frozenset({"graph", "_node", "_adj", "_pred"})
+"""Where networkx keeps a graph. Not `networkx.freeze`, which a deep copy inherits."""
+
+
+class _ReadOnly:
+    """Refuses changes; a copy or a pickle is an ordinary collection again."""
+
+    __slots__ = ()
+    _plain: Any
+
+    def _refuse(self, *_args: Any, **_keywords: Any) -> NoReturn:
+        reason = (
+            f"this {self._plain.__name__} is read-only, since its setting is too large "
+            "to copy for each node: change a copy, which copy.deepcopy makes"
+        )
+        raise TypeError(reason)
+
+    def __reduce_ex__(self, _protocol: Any) -> Any:
+        return self._plain, (self._plain(self),)
+
+    clear = pop = _refuse
+
+
+class ReadOnlyDict(_ReadOnly, dict[Any, Any]):  # type: ignore[misc]
+    """A dictionary that nodes share."""
+
+    _plain = dict
+    __setitem__ = __delitem__ = __ior__ = _ReadOnly._refuse
+    popitem = setdefault = update = _ReadOnly._refuse
+
+
+class ReadOnlyList(_ReadOnly, list[Any]):  # type: ignore[misc]
+    """A list that nodes share."""
+
+    _plain = list
+    __setitem__ = __delitem__ = __iadd__ = __imul__ = _ReadOnly._refuse
+    append = extend = insert = remove = reverse = sort = _ReadOnly._refuse
+
+
+class ReadOnlySet(_ReadOnly, set[Any]):  # type: ignore[misc]
+    """A set that nodes share."""
+
+    _plain = set
+    __ior__ = __iand__ = __isub__ = __ixor__ = _ReadOnly._refuse
+    add = discard = remove = update = difference_update = _ReadOnly._refuse
+    intersection_update = symmetric_difference_update = _ReadOnly._refuse
+
+    def __repr__(self) -> str:
+        return repr(set(self))
+
+
+def read_only(value: Any, done: dict[int, Any]) -> Any:
+    """Return a value whose built-in collections, arrays and graphs refuse changes.
+
+    Other objects stay as they are. `done` has earlier results by the original's id.
+    """
+    kind = type(value)
+    if kind in SCALARS:
+        return value
+    if id(value) in done:
+        return done[id(value)]
+    if kind is dict:
+        table = done[id(value)] = ReadOnlyDict(value)
+        if not SCALARS.issuperset(map(type, value.values())):
+            dict.update(table, {key: read_only(x, done) for key, x in value.items()})
+    elif kind is list:
+        items = done[id(value)] = ReadOnlyList()
+        is_flat = SCALARS.issuperset(map(type, value))
+        list.extend(items, value if is_flat else [read_only(x, done) for x in value])
+    elif kind is set:
+        done[id(value)] = ReadOnlySet(value)
+    elif form_of(kind) == "array" and hasattr(value, "setflags"):
+        done[id(value)] = value.view()
+        done[id(value)].setflags(write=False)
+    elif kind.__module__.startswith("networkx.classes.") and hasattr(kind, "add_edge"):
+        graph = done[id(value)] = copy.copy(value)
+        for name in sorted(_GRAPH_TABLES & vars(value).keys()):  # this resets its views
+            setattr(graph, name, read_only(vars(value)[name], done))
+    return done.get(id(value), value)
