@@ -432,8 +432,8 @@ def _draw_search(overview: Overview) -> dict[str, Look]:
         if name in searchers:
             looks[name] = Look(SEARCHER)
         elif name in first_hops:
-            rings = [HOLDER] * (name in owners)
-            looks[name] = Look(REACHED, badge.format(first_hops[name]), rings=rings)
+            color = HOLDER if name in owners else REACHED
+            looks[name] = Look(color, badge.format(first_hops[name]))
         else:
             looks[name] = Look(UNREACHED)
     steps = [(name, heard) for name, heard in arrivals if heard.sender is not None]

@@ -36,8 +36,7 @@ def colored(scene, color):
 
 
 def owners_in(scene):
-    ringed = {name for name, x in scene.looks.items() if "has the file" in x.rings}
-    return ringed | colored(scene, "has a match")
+    return colored(scene, "has the file") | colored(scene, "has a match")
 
 
 def route(scene):

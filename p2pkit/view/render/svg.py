@@ -132,8 +132,12 @@ class Drawing:
         self.reaches = self.radii | {
             name: decorations.reach(x, self.radii[name]) for name, x in looks.items()
         }
+        self.call_rings = {}  # the radii of those around a call's ends
         for name in (dot.name for dot in picture.dots if dot.is_ringed):
-            self.reaches[name] = max(self.reaches[name], self.radii[name] + RING_GAP)
+            own_rings = looks[name].rings if name in looks else ()
+            own_px = decorations.RING_PX * len(own_rings)
+            self.call_rings[name] = self.radii[name] + own_px + RING_GAP
+            self.reaches[name] = max(self.reaches[name], self.call_rings[name])
         self._repeats = _repeat_counts(picture.path)
         self.labels = self._place_labels()
         self.left, self.top, right, bottom = self._bounds()
@@ -692,7 +696,7 @@ def _node_svg(dot: NodeMarker, drawing: Drawing) -> str:
     ring = ""
     if dot.is_ringed:
         style = f'fill="{dot.fill}"'
-        ring = _ring_svg(center, radius + RING_GAP, dot.ring)
+        ring = _ring_svg(center, drawing.call_rings[dot.name], dot.ring)
     node = shape(dot.shape, center, radius, style, escape(dot.title)) + ring
     if dot.shape == "ghost":
         node += _cross_svg(center, max(3.0, 0.6 * radius), DEAD_COLOR, 2)

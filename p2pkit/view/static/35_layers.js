@@ -88,7 +88,7 @@ class Layer {
     Object.assign(context, { strokeStyle: color, lineWidth: width });
     context.setLineDash(dashes);
     context.beginPath();
-    context.arc(...at, (this.view.drawing.isLarge ? this.view.drawing.reach(this, name) - 1 : this.radius(name)) + 4.5, 0, 7);
+    context.arc(...at, this.view.drawing.reach(this, name) + (this.view.drawing.isLarge ? 3.5 : 4.5), 0, 7);
     context.stroke();
     context.setLineDash([]);
   }

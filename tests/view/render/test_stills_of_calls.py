@@ -4,6 +4,8 @@ The overlays are sparse, since duplicates would hide what the last message cause
 """
 
 import re
+from collections import defaultdict
+from xml.etree import ElementTree
 
 import networkx as nx
 import pytest
@@ -15,6 +17,7 @@ from p2pkit.protocols.gnutella.drawing import OWNER
 from p2pkit.protocols.lookup_drawing import REPLICAS
 from p2pkit.protocols.spread_drawing import REMOVED, SUSCEPTIBLE
 from p2pkit.scenes.director import director
+from p2pkit.scenes.start import start_scene
 from p2pkit.textbook.description import UNREACHED
 from p2pkit.textbook.guides.search import HOLDER, REACHED, SEARCHER
 from p2pkit.view import still
@@ -46,14 +49,15 @@ def receivers(cluster, kind):
     return {name for name in counters if kind in counters[name].received}
 
 
-def search_colors(cluster, reached):
+def search_colors(cluster, reached, owners):
     expected = {x.name: REACHED if x.name in reached else UNREACHED for x in cluster}
+    expected |= {cluster[index].name: HOLDER for index in owners}
     return expected | {cluster[0].name: SEARCHER}
 
 
 @pytest.mark.sockets
 @pytest.mark.parametrize("owners", [[], [3]])
-def test_flood_on_sockets_colors_its_last_receiver_and_rings_its_match(owners):
+def test_flood_on_sockets_colors_its_last_receiver_and_its_match(owners):
     with Cluster(textbook.Flooding, topology=nx.path_graph(6), **REAL) as cluster:
         view = watch(cluster.wait_ready(), where="still", show=False)
         for index in owners:
@@ -63,8 +67,7 @@ def test_flood_on_sockets_colors_its_last_receiver_and_rings_its_match(owners):
         reached = receivers(cluster, "Query")
 
         assert len(reached) == 3
-        assert colors(shown) == search_colors(cluster, reached)
-        assert ringed(shown, HOLDER) == {cluster[index].name for index in owners}
+        assert colors(shown) == search_colors(cluster, reached, owners)
 
 
 @pytest.mark.sockets
@@ -120,16 +123,16 @@ def test_gossip_on_sockets_colors_each_node_that_knows_the_rumor():
 
 @pytest.mark.sockets
 @pytest.mark.parametrize(("ttl", "owners"), [(1, []), (1000, [3])])
-def test_walk_on_sockets_colors_each_visited_node_and_rings_its_match(ttl, owners):
+def test_walk_on_sockets_colors_each_visited_node_and_its_match(ttl, owners):
     with Cluster(textbook.RandomWalk, topology=nx.path_graph(5), **REAL) as cluster:
         view = watch(cluster.wait_ready(), where="still", show=False)
         for index in owners:
             cluster[index].share("birch")
         cluster[0].search("birch", walkers=1, ttl=ttl, wait_s=30 if owners else 0.2)
         shown = final_still(cluster, view)
+        reached = receivers(cluster, "Query")
 
-        assert colors(shown) == search_colors(cluster, receivers(cluster, "Query"))
-        assert ringed(shown, HOLDER) == {cluster[index].name for index in owners}
+        assert colors(shown) == search_colors(cluster, reached, owners)
 
 
 def holders_of(cluster, key):
@@ -266,3 +269,20 @@ def test_key_that_is_written_again_while_it_spreads_has_a_still():
 
         assert {node.get(b"key") for node in cluster} == {(b"two",)}
         assert "n00's put reached 7 of 7 others" in repr(view.still())
+
+
+def test_the_ring_of_a_caller_lies_outside_the_rings_of_its_state(tmp_path):
+    with start_scene("onion", carrier="virtual", seed=7) as cluster:
+        view = watch(cluster, where="still", show=False)
+        director(cluster).act("send", "n03", to="n06")
+        view.save(tmp_path / "send.svg")
+        own_rings = view.still().picture.scene.looks["n03"].rings
+
+    rings = defaultdict(list)
+    for circle in ElementTree.parse(tmp_path / "send.svg").iterfind(".//{*}circle"):
+        if circle.get("fill") == "none":
+            rings[circle.get("cx"), circle.get("cy")].append(circle)
+    around_caller = max(rings.values(), key=len)
+    outermost = max(around_caller, key=lambda circle: float(circle.get("r")))
+    assert len(around_caller) == len(own_rings) + 1
+    assert outermost.get("stroke") == HUES["pink"]
