@@ -98,7 +98,10 @@ def _probe_or_crash(stage: Stage) -> Script:
         del stage.memory["down"]
     if not stage[victim.index].is_alive:
         yield victim.restart()
-    return f"{victim} was killed; all members declared it dead within {took_s:.1f} s."
+    return (
+        f"{victim} was killed; all members declared it dead within {took_s:.1f} s, "
+        "and it has restarted."
+    )
 
 
 def _look(node: Swim) -> Look:
@@ -212,6 +215,7 @@ _SWIM = Description(
         Chart("Entries in all membership lists", "total"),
         colors={"alive": "blue", "suspect": "yellow", "dead": "red", MEMBER: "blue"},
         edges={"suspect": "yellow"},
+        is_state=True,
         _complete=_with_cells,
     ),
     tables=_tables,

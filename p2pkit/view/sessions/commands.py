@@ -85,6 +85,10 @@ def _restarted_text(names: list[str]) -> str:
     return f" Restarted {listed(names)}, which churn had taken down." if names else ""
 
 
+def _churn_text(per_minute: float) -> str:
+    return f"{per_minute:g} {'node' if per_minute == 1 else 'nodes'} a minute"
+
+
 class Restart(Change, frozen=True):
     """Start a node again."""
 
@@ -270,7 +274,7 @@ class Heal(Change, frozen=True):
         if loss := desk.state()["loss"]:
             text += f" The packet loss of {loss:.0%} goes on: set it under Network."
         if rate := desk.churn_control.per_minute:
-            text += f" Churn goes on at {rate:g} nodes a minute: set it under Network."
+            text += f" Churn goes on at {_churn_text(rate)}: set it under Network."
         return text
 
 
@@ -327,9 +331,7 @@ class Churn(Change, frozen=True):
 
     def apply(self, desk: Controller) -> str:
         restarted = desk.churn_control.set(self.value)
-        return (
-            f"Set churn to {self.value:g} nodes a minute.{_restarted_text(restarted)}"
-        )
+        return f"Set churn to {_churn_text(self.value)}.{_restarted_text(restarted)}"
 
 
 class Drop(Change, frozen=True):
