@@ -40,6 +40,24 @@ def test_a_rewind_keeps_the_call_of_that_moment():
     assert hello["about"]["ticker"] is None  # it is older than that call
 
 
+def test_a_rewind_keeps_the_color_scale_of_that_moment():
+    with using("averaging") as user:
+        user.pause_workload()
+        do = CommandRunner(user.cluster)
+        follow(do, "hold", "n03", value="1000")
+        user.wait(2)
+        moment_s = user.cluster.now()
+        user.wait(1)
+        do.session.catch_up()
+        film = do.session.frame_store.film
+        _, low, high = before = film.scene(moment_s).legend.scale
+        do("rewind", at_s=moment_s)
+        do.session.catch_up()
+
+        assert high - low > 100
+        assert do.session.frame_store.film.scene().legend.scale == before
+
+
 def test_a_publisher_that_has_unsubscribed_wastes_as_much_as_before():
     with using("floodsub") as user:
         user.pause_workload()

@@ -264,6 +264,12 @@ class FrameBuilder:
             self._unsampled = 0
             self._notes = [*self._tree.notes.values(), *self._active_notes.values()]
 
+    def widen_scale(self, low: float, high: float) -> None:
+        """Make the color scale cover numbers that only a view has seen."""
+        with self._lock:
+            self._looks.widen_scale(low, high)
+            self.flush()
+
     def end_scene(self) -> None:
         """Discard the view's state, which would go stale without watchers."""
         with self._lock:

@@ -101,6 +101,12 @@ class LookTracker:
         twin._has_warned = self._has_warned
         return twin
 
+    def widen_scale(self, low: float, high: float) -> None:
+        """Make the color scale cover these numbers too."""
+        self._low = min(self._low, low)
+        self._high = max(self._high, high)
+        self.is_stale = True
+
     def set_records(
         self, records: Sequence[Record], upcoming: Sequence[Record] = ()
     ) -> None:
@@ -142,10 +148,12 @@ class LookTracker:
             for name, error in self._errors.items()
             if name in living
         ]
-        looks = self._combined_looks(ids, living, now_s, errors)
+        blank = Look()
+        looks = {name: self._reported.get(name, blank) for name in living}
         if complete := self._drawing._complete:
             addresses = {name: x.address for name, x in members.items() if x.address}
             looks = {name: complete(look, addresses) for name, look in looks.items()}
+        looks = self._combined_looks(looks, ids, now_s, errors)
         looks |= self._set_aside(ids, looks, scene)
         if self._is_blank(looks) and not (scene.looks or errors):
             return {}
@@ -170,16 +178,15 @@ class LookTracker:
 
     def _combined_looks(
         self,
+        looks: dict[str, Look],
         ids: Mapping[str, int],
-        living: dict[str, int],
         now_s: float,
         errors: list[str],
     ) -> dict[str, Look]:
         """Return the living nodes' looks after `Drawing.combine`; add to `errors`."""
-        blank = Look()
-        looks = {name: self._reported.get(name, blank) for name in living}
         if self._drawing.combine is None or not looks:
             return looks
+        living = {name: ids[name] for name in looks}
         # A host may report a node before it is a member.
         dead = {
             name: look

@@ -313,6 +313,9 @@ class Session:
             self._rewinds = len(rewinds)
             feed = desk.cluster.run.watching.open_feed(MARKS_HZ)
             desk.on_rewind(at_s, desk.cluster.run)
+            if scale := self.frame_store.film.scene(at_s).legend.scale:
+                _, low, high = scale  # the replay was not watched
+                desk.run.frame_builder.widen_scale(low, high)
             with self._lock:
                 self._feed = feed
                 self.frame_store.rewind(at_s, feed.take(TIMEOUT_S))

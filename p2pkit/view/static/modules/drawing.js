@@ -4,7 +4,7 @@ import { axisOf } from "./axis.js";
 import { paintChart } from "./chart.js";
 import { paintGroups, paintIdSpace, paintNodeParts, paintTrails, uncoverNodes } from "./decorations.js";
 import { BELOW_ROW, largeRadius, MAX_LARGE_NODES } from "./large.js";
-import { brief, font } from "./shapes.js";
+import { font, rangeText } from "./shapes.js";
 
 const SCALE = 400; // units of vis-network in one of the layout
 const BOX_MARGIN = 0.12; // for the box of a group and its label, in units of the layout
@@ -396,6 +396,6 @@ export class Drawing {
     }
     rows.push(...notes.map((text) => ["note", "", text]));
     if (!scale || settings.color_by !== "state") return rows;
-    return [["ramp", looks.colors.wave.join(","), `${scale[0]} ${brief(scale[1])} to ${brief(scale[2])}`], ...rows];
+    return [["ramp", looks.colors.wave.join(","), `${scale[0]} ${rangeText(scale[1], scale[2])}`], ...rows];
   }
 }

@@ -61,3 +61,10 @@ export function inkOn(color) {
 
 export const brief = (value) =>
   Math.abs(value) >= 100 ? Math.round(value).toLocaleString("en") : String(Number(value.toPrecision(3)));
+
+// The ends of a scale, with more digits if `brief` cannot tell them apart.
+export function rangeText(low, high) {
+  if (low === high || brief(low) !== brief(high)) return `${brief(low)} to ${brief(high)}`;
+  const digits = Math.min(Math.max(Math.ceil(-Math.log10(high - low)), 1), 15);
+  return `${low.toFixed(digits)} to ${high.toFixed(digits)}`;
+}
