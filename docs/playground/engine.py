@@ -233,7 +233,9 @@ class Engine:
         if last.ok and not is_joining_stopped:
             self._report(side.crashes)
             if statement and side.error and not side.crashes:
-                self._post_error(*visitor.explain(side.error), statement.lineno)
+                reason, line = visitor.explain(side.error)
+                line = line or visitor.definition_line(reason)
+                self._post_error(reason, line, statement.lineno)
             return statement is not None
         reason = joining.text if is_joining_stopped else last.text
         line = visitor.line_in(reason)

@@ -247,6 +247,7 @@ RECEIVE = "def receive(self, sender: Address, message: Hello)"
         (SEND, "self.ctx.send(Hello(text), peer)", "send(peer, message)"),
         (SEND, "self.ctx.send(self.contacts, Hello(text))", "not an address"),
         (RECEIVE, "def receive(self, message)", "takes 2 positional arguments"),
+        ("def greet(self, text", "def greet(text", "is self missing"),
         ('"ring"', '"rnig"', "there is no topology 'rnig'"),
     ],
 )

@@ -100,6 +100,7 @@ class Method:
         ]
         first = next(iter(signature.parameters), "")
         self._may_lack_self = has_self and first != "self"
+        self._qualified_name = getattr(function, "__qualname__", self.name)
         self._signature = signature.replace(parameters=self.parameters)
         is_plain = all(
             parameter.kind is parameter.POSITIONAL_OR_KEYWORD
@@ -136,8 +137,9 @@ class Method:
     def _unbound_reason(self, error: TypeError) -> str:
         names = ", ".join(parameter.name for parameter in self.parameters)
         reason = f"{self.name}({names}): {error}"
-        if self._may_lack_self and "too many" in reason:
-            reason += "; is self missing as the method's first parameter?"
+        if self._may_lack_self and re.search("too many|unexpected keyword", reason):
+            method = self._qualified_name
+            reason += f"; is self missing as the first parameter of {method}?"
         return reason
 
     def bind(
