@@ -191,7 +191,9 @@ def _panels(rows: list[str], ys: list[str]) -> dict[tuple[str, str], Axes]:
     dpi = 160 if len(keys) == 1 else 128  # gives text of 22 or 18 pixels
     size = [pixels / dpi for pixels in SLIDE_PIXELS]
     pyplot = load("matplotlib.pyplot", "view")
-    figure = pyplot.figure(figsize=size, dpi=dpi, layout="constrained")
+    # Only a legend below several panels needs the layout that `tight_layout` warns of.
+    layout = "tight" if len(keys) == 1 else "constrained"
+    figure = pyplot.figure(figsize=size, dpi=dpi, layout=layout)
     if len(rows) > 1:
         grid = figure.subplots(len(rows), len(ys), sharex=True, sharey="col")
         return dict(zip(keys, grid.flat, strict=True))

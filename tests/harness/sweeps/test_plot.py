@@ -140,3 +140,13 @@ def test_rejects_what_is_no_measurement(y):
 def test_rejects_several_measurements_for_one_pair_of_axes():
     with pytest.raises(LabError, match="one measurement"):
         plot_intervals(comparison(), "nodes", COLUMNS, ax=Figure().subplots())
+
+
+@pytest.mark.filterwarnings("error")
+def test_a_single_panel_takes_tight_layout_and_keeps_its_legend_inside():
+    panel = plot_intervals(comparison(), "nodes", "hops")
+
+    pyplot.tight_layout()
+    panel.figure.canvas.draw()
+
+    assert panel.figure.bbox.contains(*panel.get_legend().get_window_extent().max)
