@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from enum import IntEnum
 from pathlib import Path
 from typing import Any
 
@@ -12,6 +13,17 @@ from msgspec import structs
 from p2pkit.classroom.grading.notebooks import digest
 from p2pkit.classroom.grading.platforms import Label
 from p2pkit.classroom.grading.settings import Settings
+
+ATTACHMENTS = ".pdf", ".docx", ".odt", ".png", ".jpg", ".jpeg", ".svg", ".pcapng"
+"""The endings of reports, pictures and captures, which replace no notebook."""
+
+
+class Substance(IntEnum):
+    """What a file holds; a higher one counts before a lower one."""
+
+    HANDOUT = 1
+    ATTACHMENT = 2
+    WORK = 3
 
 
 class Download(msgspec.Struct, frozen=True):
@@ -66,6 +78,12 @@ class Attempt(msgspec.Struct, frozen=True):
     @property
     def is_unread(self) -> bool:
         return self.sightings[-1].is_unread
+
+    @property
+    def substance(self) -> Substance:
+        if self.is_unread and self.path.suffix.lower() in ATTACHMENTS:
+            return Substance.ATTACHMENT
+        return Substance.HANDOUT if self.is_untouched else Substance.WORK
 
     @property
     def label(self) -> Label:

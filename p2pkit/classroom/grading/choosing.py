@@ -18,7 +18,7 @@ from typing import Any, NamedTuple, TypeVar
 from msgspec import structs
 
 from p2pkit.classroom.grading.assignments import Assignments
-from p2pkit.classroom.grading.attempts import Attempt, Download, ignored_ids
+from p2pkit.classroom.grading.attempts import Attempt, Download, Substance, ignored_ids
 from p2pkit.classroom.grading.notebooks import Submission
 from p2pkit.classroom.grading.owners import Owners
 from p2pkit.classroom.grading.register import Register, key_of
@@ -69,6 +69,7 @@ class Guess(Enum):
     """A way to choose an attempt against which there is no evidence."""
 
     BY_NAME = "was chosen by its name over"
+    BEFORE_PDF = "counts, but a newer version may have been uploaded as"
     NEWEST_FILE = "submission times are missing or equal, so the newest file counts"
     NEWEST_DOWNLOAD = (
         "no worksheet has its time, so the file in the newest download counts"
@@ -410,6 +411,11 @@ class Chooser:
         if names := ", ".join(sorted(self._beaten[counts.id])):
             text = f"{counts.path.name} {Guess.BY_NAME.value} {names}"
             yield Assumption(text, Guess.BY_NAME)
+        for other in pool.eligible:
+            is_pdf = other.path.suffix.lower() == ".pdf" and other not in compared
+            if is_pdf and self._latest([other, counts]) != [counts]:
+                text = f"{counts.path.name} {Guess.BEFORE_PDF.value} {other.path.name}"
+                yield Assumption(text, Guess.BEFORE_PDF)
         yield from map(Assumption, self._objections(counts, compared, others))
         yield from map(Assumption, self._other_uploads(counts))
 
@@ -474,10 +480,7 @@ class Chooser:
             for student in pair
             if (student, slug) in histories
         }
-        authors = [
-            student for student in submitted if self._has_work(submitted[student])
-        ]
-        handed = [submitted[student] for student in authors or submitted]
+        handed = _highest([*submitted.values()], self._substance)
         if not handed:
             return
         shared = handed[0]._replace(is_own=False)
@@ -486,7 +489,7 @@ class Chooser:
             shared = shared._replace(doubts=(PARTNERS_DIFFER,), assumptions=())
         for student in pair:
             history = submitted.get(student, shared)
-            if authors and not self._has_work(history):
+            if self._substance(history) < self._substance(shared):
                 history = shared._replace(spares=(*shared.spares, *history.attempts))
             team = tuple(sorted({*pair, *history.team}))
             upload = history.upload
@@ -496,11 +499,11 @@ class Chooser:
                     upload = first_upload(upload, self._uploads(evidence))
             histories[student, slug] = history._replace(team=team, upload=upload)
 
-    def _has_work(self, history: History) -> bool:
+    def _substance(self, history: History) -> Substance:
         counts = history.counts
-        return (
-            not (counts and counts.is_untouched) or counts.id in self.settings.attempts
-        )
+        if counts is None or counts.id in self.settings.attempts:
+            return Substance.WORK
+        return counts.substance
 
     def _unassign(self, attempt: Attempt, why: str) -> None:
         self.open_labs.add(attempt.lab)
@@ -614,8 +617,8 @@ def _highest(items: list[T], key: Callable[[T], Any]) -> list[T]:
 
 
 def _with_work(attempts: list[Attempt]) -> list[Attempt]:
-    """Return the attempts that are not the untouched handout, if there are any."""
-    return [attempt for attempt in attempts if not attempt.is_untouched] or attempts
+    """Return the attempts with work; without any, the attachments or the handouts."""
+    return _highest(attempts, lambda attempt: attempt.substance)
 
 
 def _own_first(attempts: list[Attempt]) -> list[Attempt]:

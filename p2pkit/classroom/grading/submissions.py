@@ -19,6 +19,7 @@ import msgspec
 from msgspec import structs
 
 from p2pkit.classroom.grading.attempts import (
+    ATTACHMENTS,
     Attempt,
     Download,
     Sighting,
@@ -199,7 +200,7 @@ class Collection:
             ].append(candidate)
         downloads: dict[Path, list[Attempt]] = defaultdict(list)  # by folder
         for files in submissions.values():
-            files.sort(key=lambda file: (not file.is_unread, file.rank), reverse=True)
+            files.sort(key=_precedence, reverse=True)
             best = files[0]
             problem = best.problem
             # Without a roster, "ada/mine" and "ben/mine" both give the id "mine".
@@ -530,6 +531,11 @@ class Collection:
 
     def _remark(self, path: Path, message: str) -> None:
         self.remarks.append(Remark(path, message))
+
+
+def _precedence(candidate: _Candidate) -> tuple[object, ...]:
+    is_attachment = candidate.file.suffix.lower() in ATTACHMENTS
+    return not candidate.is_unread, not is_attachment, candidate.rank
 
 
 def _read(candidate: _Candidate) -> _Notebook:

@@ -121,6 +121,37 @@ def test_the_teacher_settles_an_unread_upload(course):
     assert (course.points(), decisions(course)) == ({"ada": 90}, [])
 
 
+@pytest.mark.parametrize(
+    ("earned", "later", "points"),
+    [
+        (15, ["screenshot.png"], 15),
+        (15, ["Report.DOCX"], 15),
+        (100, ["report.pdf"], 100),
+        (15, ["report.pdf"], None),
+        (15, ["a.png", "b.html", "c.png"], None),
+        (15, ["a.png", "b.rar", "c.png"], None),
+    ],
+)
+def test_a_later_attachment_replaces_no_notebook(course, earned, later, points):
+    files = {blackboard(day=3) + FILE: notebook(earned)}
+    files |= {blackboard() + name: "x" for name in later}
+
+    course.grade(course.download("a.zip", files), status=None)
+
+    assert course.points() == {"ada": points}
+    assert bool(decisions(course)) == (points is None)
+
+
+@pytest.mark.parametrize(("work", "points"), [(notebook(80), 80), (handout(), None)])
+def test_a_partners_report_stands_only_for_missing_work(course, work, points):
+    course.write("course.toml", f'{ROSTER}pairs = [["ben", "ada"]]')
+    files = {f"ada/{FILE}": work, "ben/contribution.pdf": "%PDF"}
+
+    course.grade(course.download("a.zip", files), status=None)
+
+    assert course.points() == {"ada": points, "ben": points}
+
+
 def test_final_points_settle_an_unread_upload(course):
     course.grade(course.download("a.zip", {f"{blackboard()}{SLUG}.html": ""}), status=1)
     course.write("o.csv", f"student,lab,points\nada,{SLUG},70\n")
