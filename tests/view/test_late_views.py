@@ -5,7 +5,8 @@ from contextlib import closing
 import pytest
 
 from p2pkit import Cluster, watch
-from p2pkit.protocols import Kademlia, Swim
+from p2pkit.protocols import Kademlia, Rumor, Swim
+from p2pkit.protocols.spread_drawing import REMOVED
 from p2pkit.view.sessions.messages import Settings
 from p2pkit.view.sessions.session import Session
 from tests.systems.scene_user import User, using
@@ -21,6 +22,19 @@ def test_a_member_that_died_before_the_view_opened_has_its_square():
             cells = user.looks["n00"].cells
 
     assert cells == (*["alive"] * 5, "dead", "alive", "alive")
+
+
+def test_nodes_behind_routers_have_the_colors_and_tables_of_their_protocol():
+    routers = {"full-cone": [2, 3]}
+    with Cluster(Rumor, 4, carrier="virtual", routers=routers, seed=7) as cluster:
+        rumor = cluster[3].publish(b"hello")
+        cluster.advance(30)
+        with closing(Session(cluster, None, Settings())) as session:
+            user = User(cluster, session)
+
+            assert all(node.knows(rumor) for node in cluster)
+            assert user.colored(REMOVED) == ["n00", "n01", "n02", "n03"]
+            assert user.table("n03", "Memory")
 
 
 def test_a_rewind_keeps_the_call_of_that_moment():

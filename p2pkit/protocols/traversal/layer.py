@@ -268,7 +268,12 @@ def traversing(kind: Any, config: m.TraversalConfig) -> type[TraversalWrapper]:
         "choose_id": staticmethod(kind.choose_id),
     }
     if useful := find_description(kind)[1].useful:
-        body["description"] = Description(useful=partial(_is_useful, useful, codec))
+        inherited = find_description(TraversalWrapper)[1]
+        body["description"] = Description(
+            useful=partial(_is_useful, useful, codec),
+            tables=inherited.tables,
+            drawing=inherited.drawing,
+        )
     return type(kind.__name__, (TraversalWrapper,), body)
 
 
