@@ -205,7 +205,12 @@ _PEER = Description(
             SLOT: "orange",
             QUEUED: "gray",
         },
-        edges={"upload": "selected", "high id": "blue", "low id": "red"},
+        edges={
+            "upload": "selected",
+            "server": "selected",
+            "high id": "blue",
+            "low id": "red",
+        },
     ),
     service="p2pkit.systems.edonkey.cli:prepare",
     wire="p2pkit.systems.edonkey.wire:WIRE",
