@@ -125,8 +125,11 @@ class _Parts:
                 self._kept[id(value)] = value
         return id(value) in self._kept
 
-    def _is_named(self, value: Any) -> bool:
-        is_ours = type(value).__module__.startswith("p2pkit.")  # spares the search
+    def _must_stay_itself(self, value: Any) -> bool:
+        module = type(value).__module__
+        if module == "unittest.mock":  # its test reads the calls from the original
+            return True
+        is_ours = module.startswith("p2pkit.")  # spares the search
         return not is_ours and id(value) in self._named()
 
     def _examine(self, value: Any) -> bool:
@@ -137,7 +140,7 @@ class _Parts:
             return kind is memoryview
         if form in ("scalar", "text", "machinery", "opaque", "queue") or kind is object:
             return True
-        if form in ("object", "record") and self._is_named(value):
+        if form in ("object", "record") and self._must_stay_itself(value):
             return True
         if kind in _BUILT_IN and len(value) > MAX_COPIED_ITEMS:
             self.size += len(value)

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from functools import reduce
 from types import MappingProxyType
 from typing import Any
+from unittest.mock import MagicMock, Mock
 
 import networkx as nx
 import numpy as np
@@ -69,8 +70,8 @@ def test_immutable_settings_are_not_copied(extra):
     assert own_settings(Store, config) is config
 
 
-def test_a_copy_keeps_callbacks_locks_and_sentinels():
-    kept = Box().__init__, threading.Lock(), object()
+def test_a_copy_keeps_callbacks_locks_sentinels_and_mocks():
+    kept = Box().__init__, threading.Lock(), object(), Mock(), MagicMock()
     config = Config(extra=(Box(*kept),))
     [box] = own_settings(Store, config).extra
 
