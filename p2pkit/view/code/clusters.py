@@ -11,6 +11,7 @@ from typing import Any
 
 from p2pkit.cluster import Cluster
 from p2pkit.cluster.control import journal
+from p2pkit.cluster.keywords import unambiguous
 from p2pkit.core import ClusterError, LocalProtocolError, topologies
 from p2pkit.observe.frames import NodeFrame
 from p2pkit.sim import Simulation
@@ -110,7 +111,8 @@ def cluster_like(model: Cluster, kind: type[Any], seed: int) -> Cluster:
     if config is not None and not isinstance(config, kind.Config):
         shared = (x for x in kind.Config.__struct_fields__ if hasattr(config, x))
         arguments["config"] = kind.Config(**{x: getattr(config, x) for x in shared})
-    return Cluster(**arguments, progress="none")
+    arguments["progress"] = "none"
+    return Cluster(**unambiguous(Cluster.__init__, kind, arguments))
 
 
 def is_joining(entry: journal.Entry) -> bool:

@@ -6,10 +6,13 @@ import threading
 
 import pytest
 
+from p2pkit import Cluster
 from p2pkit.core import LocalProtocolError
+from p2pkit.protocols import Kademlia
 from p2pkit.textbook import flooding, rumor
 from p2pkit.textbook.flooding import Flooding
 from p2pkit.view.code import comparison
+from p2pkit.view.code.clusters import cluster_like
 from p2pkit.view.code.tracer import Limits
 from tests.view.code.cells import (
     ECHO,
@@ -79,6 +82,17 @@ def test_runs_with_the_edited_default_of_a_setting():
 
     assert text.startswith("The runs first differ")
     assert "- k = 2\n+ k = 1" in text
+
+
+def test_a_replay_keeps_a_setting_that_is_named_like_an_option():
+    options = {"carrier": "virtual", "protocol_timeout_s": 7, "cluster_timeout_s": 99}
+
+    with (
+        Cluster(Kademlia, 3, **options) as model,
+        cluster_like(model, Kademlia, 1) as replay,
+    ):
+        assert replay.config.timeout_s == 7
+        assert replay.journal.arguments["timeout_s"] == 99
 
 
 def test_the_cost_of_a_rumor_has_the_time_that_it_took_to_spread():
