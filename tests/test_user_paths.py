@@ -15,6 +15,8 @@ from p2pkit.cli.app import build
 from p2pkit.cli.guard import guarded
 from p2pkit.core._files import user_path
 from p2pkit.harness import sweep
+from p2pkit.harness.maelstrom.process import find_program
+from p2pkit.harness.servers.machine import validated_argv
 from p2pkit.observe import Kept, read_churn, read_topology
 from p2pkit.observe.capture import Packets
 from p2pkit.observe.capture.packets import SAMPLE_FOLDER
@@ -86,6 +88,12 @@ def release_and_copy(path):
     lab_files.write(notebook, Path(path, "copy.ipynb"))
 
 
+def save_code_view(cluster, path):
+    with watch(cluster, code=True, where="still") as view:
+        cluster[0].put(b"value")
+        view.save(path)
+
+
 def copy_through_ipfs(path):
     with open_blocks(Path.home()) as blocks:
         root = add_path(LABS / "lab1_gossip.ipynb", blocks)
@@ -115,6 +123,7 @@ def case(name, *values, slow=False):
             "pyvis.html",
             on_cluster(lambda c, path: still(c).to_pyvis().write_html(path)),
         ),
+        case("code.html", on_cluster(save_code_view)),
         case("backup", on_cluster(back_up_and_restore)),
         case("run", keep_run),
         case("capture.pcapng", on_cluster(capture, "real"), slow=True),
@@ -153,6 +162,22 @@ def test_reads_from_the_home_folder(home, name, content, is_read):
     (home / name).write_bytes(content)
 
     assert is_read(f"~/{name}")
+
+
+@pytest.mark.sockets
+@pytest.mark.slow
+@pytest.mark.skipif(os.name == "nt", reason="needs a shell script")
+def test_finds_a_program_in_the_home_folder(home):
+    program = home / "where"
+    program.write_text("#!/bin/sh\ntouch started\necho done\n")
+    program.chmod(0o700)
+
+    with Cluster(Kademlia, 1) as cluster:
+        cluster.spawn(["~/where"], cwd="~").wait_line("done")
+
+    assert (home / "started").exists()
+    assert validated_argv(["~/where", "~"], "a server") == [str(program), "~"]
+    assert find_program("~/where") == str(program.resolve())
 
 
 def test_a_command_expands_its_paths_and_no_other_value(home):
