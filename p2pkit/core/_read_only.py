@@ -28,7 +28,7 @@ class _ReadOnly:
     clear = pop = _refuse
 
 
-class ReadOnlyDict(_ReadOnly, dict[Any, Any]):  # type: ignore[misc]
+class ReadOnlyDict(_ReadOnly, dict[Any, Any]):
     """A dictionary that nodes share."""
 
     _plain = dict
@@ -36,7 +36,7 @@ class ReadOnlyDict(_ReadOnly, dict[Any, Any]):  # type: ignore[misc]
     popitem = setdefault = update = _ReadOnly._refuse
 
 
-class ReadOnlyList(_ReadOnly, list[Any]):  # type: ignore[misc]
+class ReadOnlyList(_ReadOnly, list[Any]):
     """A list that nodes share."""
 
     _plain = list
@@ -44,7 +44,7 @@ class ReadOnlyList(_ReadOnly, list[Any]):  # type: ignore[misc]
     append = extend = insert = remove = reverse = sort = _ReadOnly._refuse
 
 
-class ReadOnlySet(_ReadOnly, set[Any]):  # type: ignore[misc]
+class ReadOnlySet(_ReadOnly, set[Any]):
     """A set that nodes share."""
 
     _plain = set
