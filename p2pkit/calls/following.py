@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from p2pkit.calls.attack import attack_of
 from p2pkit.calls.broadcasts import Broadcasts, Spreads
 from p2pkit.calls.call_log import CallLog
-from p2pkit.calls.joined_log import JoinedLog, cause_of
+from p2pkit.calls.joined_log import JoinedLog, cause_at, cause_of
 from p2pkit.calls.narration import MAX_STEPS, Narrator
 from p2pkit.calls.packets import Carried
 from p2pkit.calls.pending import Pending, dead_nodes
@@ -111,7 +111,8 @@ class Follower:
             summary.is_lower_bound |= not summary.messages
         notes = [*gap_notes(gaps, log.class_error), summary.uncounted]
         summary.notes = list(filter(None, notes))
-        self._word(summary, state, call_log, gaps)
+        has_result = cause_at(state.origin, state.cause) not in log.without_result
+        self._word(summary, state, call_log, gaps, has_result=has_result)
         drawn = list(built.by_logged)[:MAX_STEPS]
         return Report(
             summary,
@@ -127,6 +128,8 @@ class Follower:
         state: FollowedOperation,
         call_log: CallLog,
         gaps: set[str],
+        *,
+        has_result: bool,
     ) -> None:
         """Give a summary its outcome and its sentence."""
         name_of = self._run.frame_builder.names.of_address
@@ -142,9 +145,8 @@ class Follower:
                     summary.spread_s = max(x.at_s for x in informed) - state.began_s
             elif not (summary.error or summary.is_attack):
                 id_bits = getattr(self._run.task.config, "id_bits", 160)
-                summary.result = result_text(state.result, name_of, id_bits)
-                if state.result is None and _has_not_waited(summary):
-                    summary.result = ""  # as a publish; "nothing" is for a failed get
+                if has_result or not summary.messages:  # a publish is no failed get
+                    summary.result = result_text(state.result, name_of, id_bits)
                 _describe_rumor(summary, state, call_log.broadcasts)
         if attack := attack_of([summary]):
             failure = f" Sending failed: {summary.error}." if summary.error else ""
@@ -171,11 +173,6 @@ def _name_cut_links(summary: CallSummary, builder: FrameBuilder) -> None:
             message.loss = "cut link"
         if is_cut and message.held_by == "partition":
             message.held_by = "cut link"
-
-
-def _has_not_waited(summary: CallSummary) -> bool:
-    """Return whether a call has returned at once, while its messages took time."""
-    return not summary.took_s and any(sent.took_s for sent in summary.messages)
 
 
 def _describe_rumor(

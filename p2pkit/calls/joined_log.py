@@ -151,6 +151,8 @@ class JoinedLog:
         The causes of the entries beyond those.
     injections, unfollowed : set
         The causes of packets that no node sent; of those among them without a message.
+    without_result : set
+        The causes of the calls that have returned None without waiting.
     own_addresses : dict
         The sender of such packets, by each source address that is no node's.
     """
@@ -160,6 +162,7 @@ class JoinedLog:
         self.unread = set[Cause]()
         self.injections = set[Cause]()
         self.unfollowed = set[Cause]()
+        self.without_result = set[Cause]()
         self.own_addresses: dict[Address, str] = {}
         self.sends = defaultdict[Cause, list[LoggedMessage]](list)
         self.events = defaultdict[Cause, list[LogEntry]](list)
@@ -327,6 +330,8 @@ class JoinedLog:
                 self.stream_acts[cause_of(entry)].append(entry)
             case "accepted" | "closed":
                 self.connections.add(entry)
+            case "no result":
+                self.without_result.add(cause_of(entry))
             case "look":
                 self.states.append(entry)
             case _:

@@ -149,3 +149,18 @@ def test_following_calls_does_not_change_a_run():
             digests.add((cluster.run.carrier.state(), cluster.trace.digest()))
 
     assert len(digests) == 1
+
+
+class Announcer(Rumor):
+    def announce(self, text):
+        self.publish(text)
+
+
+@pytest.mark.parametrize("backend", BACKENDS)
+def test_a_call_that_only_sends_lacks_the_words_of_a_failed_get(backend):
+    with watched(Announcer, 6, **backend) as cluster:
+        cluster[2].announce(b"storm")
+        sentence = final_report(cluster).summary.sentence
+
+    assert sentence.startswith("n02's announce reached ")
+    assert "returned" not in sentence

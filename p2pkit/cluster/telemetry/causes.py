@@ -65,6 +65,7 @@ Way = Literal[
     "close",  # the node closes a stream
     "closed",  # it is told that a stream has ended
     "woken",  # a task goes on
+    "no result",  # a call has returned None without waiting
     "standing",  # a timer or a task that may send for any call; see ``standing.py``
     "event",
     "look",
@@ -305,6 +306,10 @@ class CauseLog:
             entry.cause = number
             return number
         return own
+
+    def on_no_result(self, node: Node) -> None:
+        """Log that the call which a node has just run has returned None at once."""
+        self._log(node.name, "no result", "", None)
 
     def on_late_reaction(self, node: Node) -> None:
         """Read a node's look again: a proxy reacts some time after its input."""
