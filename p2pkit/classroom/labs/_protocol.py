@@ -171,7 +171,7 @@ class _LabRpc(Rpc):
         if not isinstance(request, requests):
             kinds = " or ".join(kind.__name__ for kind in requests)
             advice = f"it takes {kinds}" if kinds else "use self.ctx.send"
-            if isinstance(peer, Message):
+            if isinstance(cast("object", peer), Message):
                 advice = "the peer comes first, as in ask(peer, request)"
             reason = f"ask cannot wait for a reply to {request!r} in this lab: {advice}"
             raise TypeError(reason)
