@@ -497,6 +497,10 @@ def _(user):
         user.act("search", "n03", ttl=ttl)
         unreached.append(len(user.colored("not reached")))
     assert unreached[0] > unreached[1] > unreached[2]
+    # The listing repairs no link, so after churn a flood can miss a holder.
+    holders = {"n01", "n09", "n17", "n25"} - {*user.colored("not reached")}
+    assert holders
+    assert user.colored("has the file") == sorted(holders)
     user.act("share", "n31", name="rare")
     assert "from n31" in user.act("search", "n00", words="rare", ttl="7")
 
