@@ -209,9 +209,14 @@ def changes(
     `accepted` names those that may change.
     """
     shared = _SHARED.setdefault(protocol, set())
-    for key, (_, digests) in snapshot(protocol, config).items():
-        if key in before:  # else the run has imported or cached it
-            shared.update(name for name, _ in digests.items() - before[key][1].items())
+    for key, (owner, digests) in snapshot(protocol, config).items():
+        if key not in before:  # the run has imported or cached it
+            continue
+        old = before[key][1]
+        names = {name for name, _ in digests.items() - old.items()}
+        if names and isinstance(owner, FunctionType) and imported_by(owner):
+            names &= old.keys()  # the others came with its first import
+        shared |= names
     if changed := sorted(shared.difference(accepted)):
         detail = (
             f"The variable {changed[0]} changed. All nodes share a global, a class "

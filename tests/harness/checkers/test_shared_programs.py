@@ -12,6 +12,7 @@ import random
 import re
 import sqlite3
 import struct
+import sys
 import tempfile
 import threading
 from contextlib import closing
@@ -25,6 +26,7 @@ import pytest
 
 from p2pkit.aio import AsyncioNode
 from p2pkit.harness import Step, Trial
+from tests.harness import shared_log  # noqa: F401  # loaded before `imports` runs
 from tests.harness.registers import CALLS, Local
 
 
@@ -113,6 +115,21 @@ HARMLESS = {
 @pytest.mark.parametrize("name", HARMLESS)
 def test_a_program_that_shares_no_state_holds(name):
     assert play(HARMLESS[name]).holds
+
+
+def test_a_first_import_inside_a_method_shares_nothing(tmp_path, monkeypatch):
+    def hook(node, value):
+        from late_helper import LIMIT, double
+
+        return double(LIMIT)
+
+    source = "LIMIT = 3\ndef double(x): return 2 * x\n"
+    (tmp_path / "late_helper.py").write_text(source)
+    monkeypatch.syspath_prepend(tmp_path)
+    try:
+        assert play(hook).holds
+    finally:
+        del sys.modules["late_helper"]
 
 
 def holder():
