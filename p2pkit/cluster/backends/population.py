@@ -186,13 +186,17 @@ class Population:
             value = self._call_guarded(name, collect, (value, verb), None, mismatches)
         if verb == "inspect" and _returns_copy(call):
             return value
+        return self._answer(name, value, cause)
+
+    def _answer(self, name: str, value: Any, cause: int) -> Any:
+        """Return a copy of what a method has returned, or its running operation."""
         if isinstance(value, Operation) and value.done and value.error is None:
             value = value.result
         if not isinstance(value, Operation):
             tap: Any = self.driver.tap
             if value is None and cause < SKIPPED and hasattr(tap, "on_no_result"):
                 tap.on_no_result(self.nodes[name])
-            return copy(value)
+            return self._copy(value)
         if cause < SKIPPED:  # log what ends a followed call, as for a task
             Operation.then(value, lambda _: self.nodes[name]._cause_after_wait(cause))
         return self._track(name, value)

@@ -7,7 +7,7 @@ import logging
 import math
 import pickle
 from collections import Counter, deque
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from typing import Any
 
@@ -148,11 +148,7 @@ class LookTracker:
             for name, error in self._errors.items()
             if name in living
         ]
-        blank = Look()
-        looks = {name: self._reported.get(name, blank) for name in living}
-        if complete := self._drawing._complete:
-            addresses = {name: x.address for name, x in members.items() if x.address}
-            looks = {name: complete(look, addresses) for name, look in looks.items()}
+        looks = self._completed_looks(living, members)
         looks = self._combined_looks(looks, ids, now_s, errors)
         looks |= self._set_aside(ids, looks, scene)
         if self._is_blank(looks) and not (scene.looks or errors):
@@ -169,6 +165,17 @@ class LookTracker:
             "legend": None if legend == scene.legend else legend,
             "samples": self._new_samples(shown, scene, now_s),
         }
+
+    def _completed_looks(
+        self, living: Iterable[str], members: Mapping[str, Member]
+    ) -> dict[str, Look]:
+        """Return the reported looks, with what the drawing adds from the addresses."""
+        blank = Look()
+        looks = {name: self._reported.get(name, blank) for name in living}
+        if complete := self._drawing._complete:
+            addresses = {name: x.address for name, x in members.items() if x.address}
+            looks = {name: complete(look, addresses) for name, look in looks.items()}
+        return looks
 
     def _is_blank(self, looks: Mapping[str, Look]) -> bool:
         """Return whether the default drawing has found no attribute to draw."""
