@@ -66,11 +66,11 @@ class Settings(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     personal: bool = False
     platform: Platform = ""
     timezone: str = ""  # of due dates and platforms' times
-    server_timezone: str = ""  # of the dates inside Moodle's zip files
     pairs: Pairs = ()
     late: Late = Late()
     labs: dict[str, LabSettings] = {}
     attempts: dict[str, Literal["counts", "ignore"]] = {}  # the teacher's choice, by id
+    server_timezone: str = ""  # of the dates inside Moodle's zip files
 
     @property
     def zone(self) -> tzinfo | None:

@@ -61,4 +61,4 @@ def test_network_check_points_to_the_one_that_shows_a_fixed_size(
     verdict = verdict_of("lab2_search", check_id, old, new)
 
     hints = {finding.hint for finding in verdict.findings if not finding.holds}
-    assert {hint.split(":")[0] for hint in hints} == {f"pass {first} first"}
+    assert {hint.split(",")[0] for hint in hints} == {f"pass {first} first"}
