@@ -1,17 +1,17 @@
 # The targets create their environment in .venv on first use.
-# To use another interpreter: make test PYTHON=python3.12
+# To use another interpreter: make test PYTHON=python3.14
 
-# Prefer the system's Python if it is new enough: distributions build it with
-# optimizations that save a third of the time, and pyenv does not.
-CHECK_PYTHON := import ensurepip, sys; assert sys.version_info >= (3, 11); print(sys.executable)
-PYTHON ?= $(shell "$$(command -pv python3)" -c '$(CHECK_PYTHON)' 2>/dev/null || echo python3)
+PYTHON ?= python3
 ARGS ?=
 VENV := .venv
 BIN := $(VENV)/bin
 # The newest Python that we have tested. For a later one, some pins would have no wheel.
-# .ci/run, .github/, the README and docs/install.md name it too.
+# .python-version, .github/, docker/, the README and docs/install.md name it too.
 NEWEST := 3.15
-NEWEST_PYTHON := $(or $(P2PKIT_NEWEST_PYTHON),python$(NEWEST))
+# The oldest Python that p2pkit runs on, and the last that has libtorrent.
+OLDEST := 3.13
+OLDEST_PYTHON := $(or $(P2PKIT_OLDEST_PYTHON),python$(OLDEST))
+ON_OLDEST := --no-print-directory VENV=$(VENV)/python$(OLDEST) PYTHON="$(OLDEST_PYTHON)"
 CHECK_NEWER := import sys; newest = tuple(map(int, "$(NEWEST)".split("."))); \
 	print("yes" if sys.version_info[:2] > newest else "")
 # With `=`, these are expanded in a recipe, when the environment exists.
@@ -38,6 +38,8 @@ WAITING := sockets and not (browser or alone)
 BROWSING := browser and not alone
 
 SMOKE_TESTS := $(addprefix tests/,core faults sim docs/test_examples.py)
+LIBTORRENT_TESTS := $(addprefix tests/,protocols/kademlia systems/bittorrent \
+	harness/conformance classroom/labs/test_lab13_project.py classroom/lectures)
 NOTEBOOKS := $(wildcard notebooks/*.ipynb)
 LECTURE_TESTS := tests/notebooks/run_lectures.py
 WITH_LECTURES := -o python_files="test_*.py $(notdir $(LECTURE_TESTS))"
@@ -48,8 +50,8 @@ SOLVED_LABS := $(wildcard labs/source/*/*.ipynb)
 NBVAL := --nbval-lax --nbval-current-env --nbval-cell-timeout=120 --timeout=240 \
 	-p tests.support.kernel_transport
 
-.PHONY: help env lab nbgrader test test-newest test-all course thorough quick smoke lint \
-	style types conventions fmt notebooks browser docs-build docs bench image docker-test wheel-test \
+.PHONY: help env lab nbgrader test test-oldest test-all test-libtorrent course thorough \
+	quick smoke lint libtorrent-tests style types conventions fmt notebooks browser docs-build docs bench image docker-test wheel-test \
 	windows-test playground playground-test mutants clean
 
 help:
@@ -58,7 +60,8 @@ help:
 	@echo "make quick        the part of make test that needs no cluster of processes or browser"
 	@echo "make test         ruff, the kit's fast tests and the README's promises: a few minutes"
 	@echo "make test-all     the rest: mypy, the add-ons, the tests marked slow, and make course"
-	@echo "make test-newest  make test with Python $(NEWEST), in an environment of its own"
+	@echo "make test-oldest  make test with Python $(OLDEST), in an environment of its own"
+	@echo "make test-libtorrent  the tests and the lecture that need libtorrent, in that environment"
 	@echo "make course       the lectures and lab notebooks that make test leaves out"
 	@echo "make thorough     large sizes and more seeds, before a release"
 	@echo "make lint         ruff, Deno, mypy and the repository's conventions; make fmt formats"
@@ -76,13 +79,13 @@ help:
 env: $(VENV)/.dev
 
 $(BIN)/pip:
-	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11) and "p2pkit needs Python 3.11 or newer: make PYTHON=python3.12")'
+	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 13) and "p2pkit needs Python $(OLDEST) or newer: make PYTHON=python$(NEWEST)")'
 	$(PYTHON) -m venv $(VENV)
 
 $(VENV)/.student $(VENV)/.dev: $(VENV)/.%: pyproject.toml constraints.txt | $(BIN)/pip
 	@echo "Installing into $(VENV): about a minute, once."
 	@$(if $(IS_NEWER),echo "We have tested Python only up to $(NEWEST): installing without the pins of constraints.txt.")
-	@$(PIP_INSTALL) --upgrade pip    # twice as fast as the pip bundled with Python 3.11
+	@$(PIP_INSTALL) --upgrade pip
 	$(PIP_INSTALL) -e '.[$*]'
 	@$(COMPILE) $(VENV)/lib p2pkit || true    # some packages ship templates that do not compile
 	@touch $@ $(VENV)/.student
@@ -101,7 +104,7 @@ $(VENV)/.nbgrader: $(VENV)/.dev
 	@touch $@
 
 # Two libraries of docs/real-bugs.md, in a folder that only their tests import from.
-# aioraft-ng asks for a gRPC that has no wheel for Python 3.11, and runs with a later one.
+# aioraft-ng asks for a gRPC that has no wheel for our Pythons, and runs with a later one.
 $(VENV)/.raft: $(VENV)/.dev
 	$(PIP_INSTALL) --upgrade --target $(VENV)/raft consensual grpcio protobuf
 	$(PIP_INSTALL) --upgrade --target $(VENV)/raft --no-deps aioraft-ng
@@ -132,8 +135,17 @@ test: style
 	$(PYTEST) -m "$(FAST) and ($(WAITING) or $(BROWSING))" -n 3 --dist loadfile
 	$(PYTEST) $(NBVAL) $(FIRST_LAB)
 
-test-newest: | $(BIN)/pip
-	$(MAKE) --no-print-directory test VENV=$(VENV)/python$(NEWEST) PYTHON="$(NEWEST_PYTHON)"
+test-oldest: | $(BIN)/pip
+	$(MAKE) $(ON_OLDEST) test
+
+test-libtorrent: | $(BIN)/pip
+	$(MAKE) $(ON_OLDEST) libtorrent-tests
+
+# Without the import, a missing libtorrent would only skip the tests.
+libtorrent-tests: env
+	$(BIN)/python -c "import libtorrent"
+	$(PYTEST) -m "$(USUAL)" -k "libtorrent or torrent_client" -n 2 --dist loadfile $(LIBTORRENT_TESTS)
+	$(PYTEST) $(NBVAL) $(wildcard notebooks/*_kademlia.ipynb)
 
 # Only what `make test` leaves out: `make test test-all` runs everything once.
 test-all: env
@@ -149,7 +161,7 @@ course: env
 	$(PYTEST) -m "$(SLOW)" -n 3 --dist worksteal $(LECTURE_TESTS)
 	$(PYTEST) $(NBVAL) -n 3 --dist loadfile $(filter-out $(FIRST_LAB),$(LABS))
 
-thorough: test-newest nbgrader $(VENV)/.raft
+thorough: test-oldest nbgrader $(VENV)/.raft
 	$(PYTEST) -m "hypothesis and not thorough" --hypothesis-profile=many -n 2
 	$(PYTEST) -m "thorough and not (installs or site) and $(COMPUTING)" -n 2 --dist worksteal
 	$(PYTEST) -m "thorough and not (installs or site) and (sockets or browser or alone)"

@@ -63,18 +63,18 @@ def spread_in_simpy(nodes: int) -> int:
     learned_in: dict[int, int] = {}
     useless = [0] * nodes
 
-    def deliver(to: int, message: tuple[str, int]) -> Generator[Any, Any, None]:
+    def deliver(to: int, message: tuple[str, int]) -> Generator[Any, Any]:
         yield env.timeout(LATENCY_S)
         inboxes[to].put(message)
 
-    def gossip(me: int) -> Generator[Any, Any, None]:
+    def gossip(me: int) -> Generator[Any, Any]:
         yield env.timeout(ROUND_S - env.now % ROUND_S)
         while useless[me] < K:
             peer = (me + rng.randrange(1, nodes)) % nodes
             env.process(deliver(peer, ("tell", me)))
             yield env.timeout(ROUND_S)
 
-    def receive(me: int) -> Generator[Any, Any, None]:
+    def receive(me: int) -> Generator[Any, Any]:
         while True:
             kind, sender = yield inboxes[me].get()
             if kind != "tell":

@@ -155,7 +155,7 @@ def _cluster_factory(stack: ExitStack, **defaults: Any) -> MakeCluster:
 @pytest.hookimpl(hookwrapper=True)  # pluggy 1.0 lacks the newer `wrapper`
 def pytest_runtest_makereport(
     item: pytest.Item, call: pytest.CallInfo[None]
-) -> Generator[None, Any, None]:
+) -> Generator[None, Any]:
     """Let an exception, such as that of a failed trial, add to its test's report."""
     results = _check_results(item) if call.when == "call" else []
     if results and _is_check_cell(item):

@@ -1,7 +1,7 @@
 """aioraft-ng elects leaders, with JSON over TCP in place of gRPC's C library.
 
 As in its own client, each call has its own connection and a timeout of 5 s. The
-versions of gRPC and protobuf that it asks for are too old for Python 3.11:
+versions of gRPC and protobuf that it asks for are too old for our Pythons:
 
 pip install --no-deps aioraft-ng==0.1.5 && pip install grpcio protobuf
 """

@@ -143,7 +143,7 @@ def package(name: str, extra: str, purpose: str) -> ProbeResult:
     """Check whether an optional package is installed; if not, name its extra."""
     if find_spec(name) is None:
         if extra == "clients" and sys.version_info >= (3, 14):  # see pyproject.toml
-            advice = f"Optional, for {purpose}: it needs Python 3.11 to 3.13."
+            advice = f"Optional, for {purpose}: it needs Python 3.13."
             return "missing", "not installed", advice
         if extra in ("clients", "fast"):  # pip skips these silently on some platforms
             purpose += " (optional; not built for every platform and Python)"

@@ -5,11 +5,9 @@ import os
 import sys
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, NoReturn, ParamSpec
+from typing import Any, NoReturn
 
 from p2pkit import _addons
-
-P = ParamSpec("P")
 
 FAILED = 1
 """Exit status of a failed command."""
@@ -18,7 +16,7 @@ EXIT_INTERRUPTED = 130
 """Exit status after Ctrl-C, by shell convention: 128 plus the signal number."""
 
 
-def guarded(command: Callable[P, None]) -> Callable[P, None]:
+def guarded[**P](command: Callable[P, None]) -> Callable[P, None]:
     """Turn a command's errors into a one-line message and an exit status.
 
     p2pkit's own errors, OS errors and missing dependencies are reported to the user;

@@ -1,11 +1,9 @@
 """Options that several commands share, also those of add-ons."""
 
 from collections.abc import Callable
-from typing import Annotated, Any, TypeVar
+from typing import Annotated, Any
 
 import typer
-
-F = TypeVar("F", bound=Callable[..., None])
 
 ADDRESS = "HOST:PORT"
 """Metavar that marks a ``p2pkit node`` option to be parsed as an address."""
@@ -30,7 +28,7 @@ OutsideFlag = Annotated[
 ]
 
 
-def parsed_with(**context_settings: Any) -> Callable[[F], F]:
+def parsed_with[F: Callable[..., None]](**context_settings: Any) -> Callable[[F], F]:
     """Return a decorator that sets how a command's arguments are parsed."""
 
     def decorate(command: F) -> F:

@@ -33,14 +33,12 @@ from types import (
     NoneType,
     SimpleNamespace,
 )
-from typing import Any, Literal, TypeVar
+from typing import Any, Literal
 from weakref import WeakKeyDictionary
 
 import msgspec
 
 from p2pkit.core.error_reports import BASE_ATTRIBUTES
-
-T = TypeVar("T")
 
 Form = Literal[
     "scalar",  # a number, a string, bytes, None or a member of an enum
@@ -100,7 +98,7 @@ _INITIAL_MACHINERY = WeakKeyDictionary[type, dict[str, bool]]()
 """By class, the attributes that begin as machinery (True) or as None (False)."""
 
 
-def _by_class(function: Callable[[type], T]) -> Callable[[type], T]:
+def _by_class[T](function: Callable[[type], T]) -> Callable[[type], T]:
     """Cache a function of a class; mypy lets no class into a plain `lru_cache`."""
     return lru_cache(maxsize=512)(function)
 

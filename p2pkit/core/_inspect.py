@@ -9,10 +9,8 @@ from importlib import import_module
 from types import GenericAlias
 from typing import Any, TypeVar, get_args
 
-T = TypeVar("T")
 
-
-def _tolerant(read: Callable[..., T], keyword: str) -> Callable[[Any], T]:
+def _tolerant[T](read: Callable[..., T], keyword: str) -> Callable[[Any], T]:
     def tolerant(value: Any) -> T:
         try:
             return read(value)

@@ -9,9 +9,7 @@ import sys
 import traceback
 from functools import partial
 from types import TracebackType
-from typing import Any, NamedTuple, TypeVar
-
-E = TypeVar("E", bound=BaseException)
+from typing import Any, NamedTuple
 
 MAX_FRAMES = 20
 MAX_CAUSES = 5
@@ -19,7 +17,7 @@ MAX_CAUSES = 5
 _LIBRARIES = {"p2pkit", "IPython", *sys.stdlib_module_names} - {"__main__"}
 
 
-def diagnosed(error: E) -> E:
+def diagnosed[E: BaseException](error: E) -> E:
     """Return a built-in exception that a notebook shows as it shows a `P2PError`."""
     vars(error)["_render_traceback_"] = partial(render_traceback, error)
     return error

@@ -10,7 +10,7 @@ from functools import cached_property, partial
 from inspect import CO_COROUTINE, iscoroutinefunction
 from numbers import Real
 from types import FunctionType
-from typing import TYPE_CHECKING, Any, ClassVar, TypeVar
+from typing import TYPE_CHECKING, Any, ClassVar
 
 from p2pkit.core import waiting
 from p2pkit.core.addresses import Address, Contact
@@ -26,7 +26,6 @@ from p2pkit.core.tasks import AsyncCall, Tasks
 if TYPE_CHECKING:
     from p2pkit.core.context import Context
 
-T = TypeVar("T")
 
 DRIVER_HOOKS = (
     "choose_id", "on_closed", "on_connected", "on_ending", "on_lifecycle",
@@ -138,7 +137,7 @@ class AsyncMethods:
         waiting.Gathering(whole, operations, return_exceptions, is_ordered=is_ordered)
         return whole
 
-    def quorum(self, calls: Iterable[Awaitable[T]], size: int) -> AsyncCall[list[T]]:
+    def quorum[T](self, calls: Iterable[Awaitable[T]], size: int) -> AsyncCall[list[T]]:
         """Wait until `size` of these calls have succeeded; the result lists theirs.
 
         The results are in the order of their arrival, and the other calls go on. Once
@@ -169,7 +168,7 @@ class AsyncMethods:
         validate(is_valid, "a timeout is a number of seconds", delay, TypeError)
         return waiting.Timeout(self._async_tasks, delay)
 
-    def wait_for(self, call: Awaitable[T], timeout: float | None) -> AsyncCall[T]:
+    def wait_for[T](self, call: Awaitable[T], timeout: float | None) -> AsyncCall[T]:
         """Wait for a call; after `timeout` seconds, cancel it and time out."""
         tasks = self._async_tasks
         site = tasks.check_site(sys._getframe(1), "wait_for")
@@ -179,7 +178,7 @@ class AsyncMethods:
         tasks.expect_use(whole, replaces_others=True)
         return whole
 
-    def spawn(self, call: Awaitable[T]) -> AsyncCall[T]:
+    def spawn[T](self, call: Awaitable[T]) -> AsyncCall[T]:
         """Let a call go on in the background; return it, to cancel or await it later.
 
         An exception that ends a method crashes the node, unless it is a `P2PError` and
@@ -201,7 +200,7 @@ class AsyncMethods:
             tasks.expect_use(call)
         return call
 
-    def __operations_of(
+    def __operations_of[T](
         self, calls: Iterable[Awaitable[T]], whole: AsyncCall[Any]
     ) -> list[Operation[T]]:
         if hasattr(calls, "__await__"):

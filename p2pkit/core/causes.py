@@ -7,13 +7,11 @@ for a timer that many requests share, and for a queue. None of this changes a ru
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from typing import Any
 
 from p2pkit.core.driver import Node, NodeTimer
 from p2pkit.core.errors import validate
 from p2pkit.core.operations import Operation
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,7 +53,7 @@ def share_timer(
         timer._serves = serves
 
 
-def as_queue_worker(timer: T, causes: Callable[[], Iterable[int]]) -> T:
+def as_queue_worker[T](timer: T, causes: Callable[[], Iterable[int]]) -> T:
     """State that a timer works off a queue, so that calls wait for their part of it.
 
     Parameters
@@ -76,7 +74,7 @@ def as_queue_worker(timer: T, causes: Callable[[], Iterable[int]]) -> T:
     return timer
 
 
-def as_maintenance(timer: T) -> T:
+def as_maintenance[T](timer: T) -> T:
     """State that a timer sends nothing for any call, so that no cost mentions it.
 
     No call waits for it or counts its messages, though one may have started it.

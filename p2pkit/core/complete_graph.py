@@ -12,9 +12,7 @@ from collections.abc import (
     Sequence,
 )
 from itertools import chain, islice
-from typing import Any, TypeVar
-
-T = TypeVar("T")
+from typing import Any
 
 MAX_LISTED_NODES = 100
 """Largest complete graph whose edges are listed; more could not be drawn legibly."""
@@ -23,7 +21,7 @@ MAX_COPIED_NODES = 2000
 """Largest complete graph whose nodes get real tuples of contacts: 32 MB in all."""
 
 
-class Members(tuple[T, ...]):
+class Members[T](tuple[T, ...]):
     """An item for each node of a cluster; it caches what is derived from all items."""
 
     def mapped(self, key: Hashable, function: Callable[[T], Any]) -> Members[Any]:
@@ -38,7 +36,7 @@ class Members(tuple[T, ...]):
         return Members, (tuple(self),)  # without the cache
 
 
-class Others(MutableSequence[T]):
+class Others[T](MutableSequence[T]):
     """All `members` but the one at the index `own`, in constant space.
 
     It stands for a tuple, or for a list as the argument of ``bootstrap``; its slices
@@ -124,13 +122,13 @@ class Others(MutableSequence[T]):
         return self._changed
 
 
-class _CopiedOthers(tuple[T, ...]):
+class _CopiedOthers[T](tuple[T, ...]):
     """A real tuple of the items of `others`, whose edges still need no listing."""
 
     others: Others[T]
 
 
-def as_tuple(items: Sequence[T]) -> Sequence[T]:
+def as_tuple[T](items: Sequence[T]) -> Sequence[T]:
     """Return a real tuple, which any library accepts, unless the graph is too large."""
     others = as_others(items)
     if others is None:
@@ -144,14 +142,14 @@ def as_tuple(items: Sequence[T]) -> Sequence[T]:
     return copied
 
 
-def as_others(items: Iterable[T]) -> Others[T] | None:
+def as_others[T](items: Iterable[T]) -> Others[T] | None:
     """Return `items` as `Others` if it still is all members but one; otherwise None."""
     if type(items) is _CopiedOthers:
         return items.others
     return items if type(items) is Others and items._changed is None else None
 
 
-def without(items: Sequence[T], own: T) -> Sequence[T]:
+def without[T](items: Sequence[T], own: T) -> Sequence[T]:
     """Return a copy of the items other than `own`: a tuple, unless they are shared."""
     others = as_others(items)
     if others is not None and others.members[others.own] == own:

@@ -278,7 +278,8 @@ def edges_to(node: Protocol, peers: Sequence[Address], kind: str) -> Iterable[Ed
         return Edge(kind, Contact(node.choose_id(rng, address, node.config), address))
 
     if (others := as_others(peers)) is not None:
-        return Others(others.members.mapped((kind, type(node)), edge_to), others.own)
+        key: Any = kind, type(node)
+        return Others(others.members.mapped(key, edge_to), others.own)
     return map(edge_to, peers)
 
 

@@ -16,7 +16,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Generator, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Literal, NamedTuple, TypeVar, get_args
+from typing import TYPE_CHECKING, Any, Literal, NamedTuple, get_args
 from typing import Protocol as Interface
 
 from p2pkit.core.addresses import Address
@@ -27,7 +27,6 @@ from p2pkit.core.events import Event, Record
 if TYPE_CHECKING:
     from p2pkit.core.guide import Guide, Narrator
 
-T = TypeVar("T")
 
 Script = Generator[Any, Any, Any]
 """Yields a `Call`, a list of calls, or seconds to wait; returns a message or None."""
@@ -195,7 +194,7 @@ class Stage:
         """Return (node name, event) for events of a type since this script began."""
         return [(r.node, r.event) for r in self.records() if isinstance(r.event, kind)]
 
-    def until(
+    def until[T](
         self, check: Callable[[], T], what: str, timeout_s: float = 20.0
     ) -> Generator[Any, Any, Any]:
         """Wait, with ``yield from``, until `check` returns a true value; return it.

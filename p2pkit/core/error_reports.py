@@ -7,13 +7,11 @@ import traceback
 from collections.abc import Callable
 from functools import wraps
 from types import FrameType
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from p2pkit.core._notebook_errors import chain_entries, replace_traceback
 from p2pkit.core._user_code import PACKAGE_DIR, STDLIB_DIR, import_root, is_user_file
 from p2pkit.core.errors import P2PError
-
-F = TypeVar("F", bound=Callable[..., Any])
 
 _DRIVER_PACKAGES = ("calls", "cluster", "core", "net", "scenes", "sim")
 _MACHINERY = (
@@ -117,7 +115,7 @@ def fold_traceback(error: BaseException) -> None:
     replace_traceback(error, chain_entries(kept))
 
 
-def folds_traceback(function: F) -> F:
+def folds_traceback[F: Callable[..., Any]](function: F) -> F:
     """Decorate a function, so that a `P2PError` from it has a folded traceback."""
 
     @wraps(function)

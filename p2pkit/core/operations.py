@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Generator
 from itertools import count
-from typing import Generic, Self, TypeVar
+from typing import Self
 
 from msgspec.structs import replace
 
@@ -13,12 +13,10 @@ from p2pkit.core.errors import P2PError
 from p2pkit.core.events import Finished, Step
 from p2pkit.core.hops import last_answer, step_of_peer
 
-T = TypeVar("T")
-
 _END_NUMBERS = count(1)  # shared by all runs, so only their order has a meaning
 
 
-class Operation(Generic[T]):
+class Operation[T]:
     """A future: it completes once, then runs its callbacks.
 
     An ``async`` method of a protocol may await it, and continues after the handler

@@ -20,7 +20,7 @@ from collections.abc import Awaitable, Callable, Coroutine, Generator, Iterator
 from functools import partial
 from inspect import getcoroutinelocals
 from types import CoroutineType, FrameType
-from typing import Any, NoReturn, Self, TypeVar, cast
+from typing import Any, NoReturn, Self, cast
 
 from p2pkit.core._kept_calls import global_calls, holds_any
 from p2pkit.core.addresses import Id
@@ -42,8 +42,6 @@ from p2pkit.core.events import Dropped
 from p2pkit.core.hops import CALL, RequestLog
 from p2pkit.core.operations import Operation
 
-T = TypeVar("T")
-
 MAX_UNREAD_S = 10.0
 """Time after which an unread exception counts as a bug although its caller still runs;
 five times the default timeout of a request."""
@@ -62,7 +60,7 @@ def cancelled_error() -> type[BaseException]:
     return CancelledError
 
 
-class AsyncCall(Operation[T]):
+class AsyncCall[T](Operation[T]):
     """An operation that can be canceled: a request, a wait, or an `AsyncTask`."""
 
     site: CallSite | None = None
@@ -170,7 +168,7 @@ class AsyncCall(Operation[T]):
         raise TypeError(self._misuse("is not its result"))
 
 
-class AsyncTask(AsyncCall[T]):
+class AsyncTask[T](AsyncCall[T]):
     """One coroutine, which runs from each ``await`` to the next.
 
     A task without a `parent` runs in the background, unless it is a public call.
@@ -407,7 +405,7 @@ class Tasks:
         if call.site.use in (KEPT, RETURNED):
             self.current.new_calls.append(call)
 
-    def start(
+    def start[T](
         self,
         coroutine: Coroutine[Any, Any, T],
         target: int | None = None,
@@ -443,7 +441,7 @@ class Tasks:
                 self._run_ready_soon()
         return task
 
-    def operation_of(self, work: Awaitable[T]) -> Operation[T]:
+    def operation_of[T](self, work: Awaitable[T]) -> Operation[T]:
         """Return an operation as it is, and start a task for a coroutine."""
         if isinstance(work, Operation):
             return work
@@ -457,7 +455,7 @@ class Tasks:
         )
         raise TypeError(reason)
 
-    def spawn(self, work: Awaitable[T], *, is_kept: bool = False) -> Operation[T]:
+    def spawn[T](self, work: Awaitable[T], *, is_kept: bool = False) -> Operation[T]:
         """Return an operation that goes on in the background.
 
         If the caller keeps it, that may still await its error. A coroutine is started
@@ -481,7 +479,7 @@ class Tasks:
                 operation.result  # noqa: B018  # raises it
         return operation
 
-    def outside(self, handler: Callable[..., T], *args: Any) -> T:
+    def outside[T](self, handler: Callable[..., T], *args: Any) -> T:
         """Call a handler as the driver would, so that it is not a part of any task."""
         task = self.current
         was_resuming = self.is_resuming

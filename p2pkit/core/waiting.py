@@ -6,18 +6,16 @@ from collections import deque
 from collections.abc import Callable
 from operator import attrgetter
 from types import TracebackType
-from typing import Any, TypeVar
+from typing import Any
 
 from p2pkit.core.errors import P2PError, RequestTimeout
 from p2pkit.core.operations import Operation
 from p2pkit.core.tasks import AsyncCall, Canceled, Tasks, cancelled_error, forget
 
-T = TypeVar("T")
-
 _END_NUMBER = attrgetter("_end_number")
 
 
-def first(race: AsyncCall[Operation[T]], calls: list[Operation[T]]) -> None:
+def first[T](race: AsyncCall[Operation[T]], calls: list[Operation[T]]) -> None:
     """End `race` with the first of the calls that ends."""
     if ended := [call for call in calls if call.done]:
         race.finish(min(ended, key=_END_NUMBER))
@@ -88,7 +86,7 @@ class Gathering:
 class Quorum:
     """Ends `whole` with the first `size` results; fails once too few calls are left."""
 
-    def __init__(
+    def __init__[T](
         self, whole: AsyncCall[list[T]], calls: list[Operation[T]], size: int
     ) -> None:
         self._whole: AsyncCall[list[Any]] = whole
@@ -202,7 +200,7 @@ class Timeout:
             raise RequestTimeout(reason) from None
 
 
-async def wait_for(limit: Timeout, call: Operation[T]) -> T:
+async def wait_for[T](limit: Timeout, call: Operation[T]) -> T:
     """Return the result of a call, or cancel it when the time is up."""
     async with limit:
         return await call

@@ -251,7 +251,8 @@ class Bandwidth:
                 f"{bytes_per_s:g} bytes/s, {burst_bytes} and {queue_bytes} bytes"
             )
             raise LocalProtocolError(reason)
-        if per not in ("link", "source", "target"):
+        scopes: tuple[str, ...] = "link", "source", "target"
+        if per not in scopes:
             reason = f'per is "link", "source" or "target", not {brief(per)}'
             raise LocalProtocolError(reason)
         self.bytes_per_s = bytes_per_s

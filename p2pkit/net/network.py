@@ -9,7 +9,7 @@ import time
 from collections import deque
 from collections.abc import Callable, Coroutine, Iterator, Sequence
 from contextlib import AbstractContextManager, nullcontext
-from typing import Any, Self, TypeVar
+from typing import Any, Self
 
 from p2pkit.core import (
     Address,
@@ -44,8 +44,6 @@ from p2pkit.net.node import (
     is_allowed_ip,
     stream_socket,
 )
-
-T = TypeVar("T")
 
 MAX_SELECT_SOCKETS = 500 if sys.platform == "win32" else 1000
 """Maximum sockets under `select`: 512 or 1,024, minus the process's own."""
@@ -244,7 +242,7 @@ class Network:
             await asyncio.sleep(POLL_S)
         return True
 
-    async def run(self, operation: Operation[T], limit_s: float) -> T:
+    async def run[T](self, operation: Operation[T], limit_s: float) -> T:
         """Wait until an operation has ended, and return its result.
 
         Cancelling it ends the wait, not the operation.

@@ -19,7 +19,8 @@ def _resolve(hint: Any, module: dict[str, Any], owner: Any) -> Any:
     """Evaluate one annotation; a name that only checkers import is `Unresolved`."""
     holder = type("Holder", (), {"__annotations__": {"hint": hint}})
     missing: dict[str, Any] = {}
-    names: Any = ChainMap(missing, module)
+    parameters = {one.__name__: one for one in getattr(owner, "__type_params__", ())}
+    names: Any = ChainMap(missing, parameters, module)
     while True:
         try:
             return get_type_hints(holder, dict(vars(owner)), names)["hint"]

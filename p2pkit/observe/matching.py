@@ -6,11 +6,8 @@ a tie: a receipt ends the oldest message, and a loss at the sender ends the newe
 """
 
 from collections.abc import Callable, Hashable, Iterable
-from typing import Generic, TypeVar
 
-Message = TypeVar("Message")
-
-Fit = Callable[[Message], float]
+type Fit[Message] = Callable[[Message], float]
 """Rates how well a message fits a receipt or a loss, from `IMPOSSIBLE` to `EXACT`.
 A predicate will do, since False is 0 and True is 1."""
 
@@ -19,7 +16,7 @@ POSSIBLE = 0.5
 EXACT = 1.0
 
 
-class Matcher(Generic[Message]):
+class Matcher[Message]:
     """The messages that were sent, and not yet seen to arrive or to be lost.
 
     A `key` is a payload, or anything else that a send and its receipt have in common.

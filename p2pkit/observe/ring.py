@@ -14,7 +14,7 @@ from bisect import bisect_left
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from math import log
-from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from p2pkit.core import Address, Finished, Id, P2PError, short
 from p2pkit.core.addresses import id_text
@@ -33,8 +33,6 @@ from p2pkit.observe.verdict import Verdict
 
 if TYPE_CHECKING:
     from p2pkit.observe.check import Watched
-
-T = TypeVar("T")
 
 
 class RingPosition(NamedTuple):
@@ -315,7 +313,7 @@ def _cycles(places: Sequence[RingPosition]) -> list[list[int]]:
     return cycles_of(dict(enumerate(after)))
 
 
-def cycles_of(following: Mapping[T, T]) -> list[list[T]]:
+def cycles_of[T](following: Mapping[T, T]) -> list[list[T]]:
     """Return every cycle of a successor mapping, each once.
 
     Examples

@@ -28,8 +28,8 @@ class Seen(Recent[bytes, bytes]):
 
     def next_nonce(self) -> bytes:
         """Return the nonce for our next message."""
-        last = self._last or int.from_bytes(self.ctx.rng.randbytes(NONCE_BYTES))
-        self._last = (last + 1) % 256**NONCE_BYTES
+        last: int = self._last or int.from_bytes(self.ctx.rng.randbytes(NONCE_BYTES))
+        self._last = (last + 1) % (1 << 8 * NONCE_BYTES)
         return self._last.to_bytes(NONCE_BYTES)
 
     def add(self, number: bytes, nonce: bytes) -> None:

@@ -5,15 +5,12 @@ A task for each query would make lookups much slower, so the DHTs keep callbacks
 
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import TypeVar
 
 from p2pkit.core import Context, Operation, P2PError
 from p2pkit.core.tasks import Tasks
 
-T = TypeVar("T")
 
-
-def result_of(start: Callable[[Callable[[T], None]], object]) -> Operation[T]:
+def result_of[T](start: Callable[[Callable[[T], None]], object]) -> Operation[T]:
     """Call a function that passes its result to a callback; return what to await."""
     operation: Operation[T] = Operation("result")
     start(operation.finish)
@@ -32,7 +29,9 @@ def delay(ctx: Context, delay_s: float) -> Operation[None]:
     return end_of(partial(ctx.after, delay_s))
 
 
-def run_as(operation: Operation[T], tasks: Tasks, work: Awaitable[T]) -> Operation[T]:
+def run_as[T](
+    operation: Operation[T], tasks: Tasks, work: Awaitable[T]
+) -> Operation[T]:
     """Start a sequence whose result or `P2PError` ends an operation; return that."""
 
     async def run() -> None:

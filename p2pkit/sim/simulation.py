@@ -13,7 +13,7 @@ from functools import partial
 from heapq import heapify, heappop, heappush
 from math import inf
 from numbers import Real
-from typing import Any, TypeVar
+from typing import Any
 from zlib import crc32
 
 from p2pkit.core import (
@@ -62,7 +62,6 @@ DATAGRAM_OVERHEAD_BYTES = 700
 """Overhead that Linux charges to a receive buffer for each small datagram."""
 
 DEAD = NodeState.DEAD
-T = TypeVar("T")
 
 Entry = tuple[float, int, Any, Address, bytes | None]
 """A queued event: time, sequence number, target, sender and data. The target is an
@@ -186,7 +185,7 @@ class Simulation:
                     return condition()
         return True
 
-    def run(self, operation: Operation[T], limit_s: float) -> T:
+    def run[T](self, operation: Operation[T], limit_s: float) -> T:
         """Run until an operation has ended, and return its result.
 
         Raises

@@ -35,7 +35,7 @@ class StreamedResponse:
     `P2PError` the connection is aborted, so that the client detects the truncation.
     """
 
-    read: Callable[[int, int], AsyncGenerator[bytes, None]]
+    read: Callable[[int, int], AsyncGenerator[bytes]]
     size: int | None
     headers: Headers = ()
     status: int = 200
@@ -158,7 +158,7 @@ def _is_cached(request: Request, response: Response | StreamedResponse) -> bool:
 
 async def _response_events(
     request: Request, response: Response | StreamedResponse
-) -> AsyncGenerator[h11.Event, None]:
+) -> AsyncGenerator[h11.Event]:
     """Yield the h11 events of a response: its head and the requested body range."""
     size = len(response.body) if isinstance(response, Response) else response.size
     status = response.status

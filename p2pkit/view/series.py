@@ -158,7 +158,7 @@ def degrees(overlay: Any) -> dict[int, int]:
     """Return the degree distribution, treating links as undirected."""
     links = overlay_of(overlay).to_undirected(as_view=True)
     members = [name for name in links if links.nodes[name].get("state") != "foreign"]
-    return dict(sorted(Counter(links.degree(name) for name in members).items()))
+    return dict(sorted(Counter(links.degree[name] for name in members).items()))
 
 
 def loads(overlay: Any, by: str = "load") -> dict[str, float]:

@@ -73,7 +73,7 @@ def test_no_command_is_offered_for_a_python_without_libtorrent(monkeypatch, mino
 
     _, _, advice = doctor.CHECKS["libtorrent"]()
 
-    assert "Python 3.11 to 3.13" in advice
+    assert "needs Python 3.13" in advice
     assert "install" not in advice
 
 

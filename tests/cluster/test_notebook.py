@@ -231,7 +231,6 @@ def test_a_class_may_annotate_with_an_undefined_name(kernel):
     assert kernel.value("ask(Annotated, 'one')") == [1, 1]
 
 
-@pytest.mark.skipif(sys.version_info < (3, 12), reason="no type statement")
 def test_type_aliases_reach_the_hosts(kernel):
     kernel.run("""
         type Point = tuple[int, int]

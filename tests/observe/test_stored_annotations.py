@@ -27,13 +27,18 @@ class Role(Enum):
     LEADER = "leader"
 
 
-class Status(TypedDict, Generic[T]):
+class Status[T](TypedDict):
     role: T
     votes: NotRequired[set[int]]
 
 
 @dataclass
-class Box(Generic[T]):
+class Box[T]:
+    items: list[T]
+
+
+@dataclass
+class TypeVarBox(Generic[T]):  # noqa: UP046
     items: list[T]
 
 
@@ -66,6 +71,7 @@ def read_result(annotation, result, outcome="ok"):
         ("Status[Role]", {"role": Role.LEADER, "votes": {1, 2}}),
         ("Box[Box[Role]] | None", Box([Box([Role.LEADER])])),
         ("Box", Box([1])),
+        ("TypeVarBox[Role]", TypeVarBox([Role.LEADER])),
         ("RoleBox", RoleBox([Role.LEADER], None, Role.LEADER)),
         ("Role | str", "other"),
         ("list[Decimal]", []),

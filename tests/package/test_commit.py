@@ -94,8 +94,7 @@ def test_a_wheel_built_from_the_sdist_names_the_commit(repository, tmp_path):
     build = [sys.executable, "-m", "hatchling", "build", "-d", tmp_path, "-t"]
     run(*build, "sdist", cwd=repository)
     with tarfile.open(*tmp_path.glob("*.tar.gz")) as sdist:
-        sdist.extraction_filter = getattr(tarfile, "data_filter", None)  # from 3.11.4
-        sdist.extractall(tmp_path / "unpacked")
+        sdist.extractall(tmp_path / "unpacked", filter="data")
     (unpacked,) = (tmp_path / "unpacked").iterdir()
     commit_all(unpacked)
     run(*build, "wheel", cwd=unpacked)

@@ -14,7 +14,7 @@ from tests.repository import tree
 
 MAKEFILE = (tree.ROOT / "Makefile").read_text("utf-8")
 (NEWEST_MINOR,) = re.findall(r"(?m)^NEWEST := 3\.(\d+)$", MAKEFILE)
-PYTHONS = [f"3.{minor}" for minor in range(11, int(NEWEST_MINOR) + 1)]
+PYTHONS = [f"3.{minor}" for minor in range(13, int(NEWEST_MINOR) + 1)]
 OLDEST, NEWEST = PYTHONS[0], PYTHONS[-1]
 PLATFORMS = {
     "x86_64-manylinux_2_28": PYTHONS,
@@ -22,7 +22,7 @@ PLATFORMS = {
     "x86_64-apple-darwin": [OLDEST, NEWEST],
     "aarch64-apple-darwin": [OLDEST, NEWEST],
     "x86_64-pc-windows-msvc": [OLDEST, NEWEST],
-    "aarch64-pc-windows-msvc": ["3.12", NEWEST],
+    "aarch64-pc-windows-msvc": [OLDEST, NEWEST],
 }
 TARGETS = [(name, python) for name in PLATFORMS for python in PLATFORMS[name]]
 
@@ -67,7 +67,7 @@ def test_libtorrent_is_required_only_where_it_has_a_wheel(
     ]
     clients = map(Requirement, project["optional-dependencies"]["clients"])
     environment = {
-        "python_version": "3.12",
+        "python_version": OLDEST,
         "platform_python_implementation": "CPython",
         "sys_platform": system,
         "platform_machine": machine,

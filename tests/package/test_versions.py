@@ -1,6 +1,6 @@
 """The smoke tests pass with the lowest and the newest versions of the dependencies.
 
-`P2PKIT_NEWEST_PYTHON` names the interpreter for the newest ones; `.ci/run` sets it.
+`P2PKIT_OLDEST_PYTHON` names the interpreter for the lowest ones; `.ci/run` sets it.
 """
 
 import os
@@ -16,10 +16,8 @@ from tests.support.sizes import large
 pytestmark = [pytest.mark.installs, pytest.mark.timeout(900)]
 
 PYTHONS = {
-    "lowest-direct": (
-        sys.executable if sys.version_info < (3, 12) else shutil.which("python3.11")
-    ),
-    "highest": os.environ.get("P2PKIT_NEWEST_PYTHON", sys.executable),
+    "lowest-direct": os.environ.get("P2PKIT_OLDEST_PYTHON", shutil.which("python3.13")),
+    "highest": sys.executable,
 }
 TEST_TOOLS = "hypothesis", "psutil", "pytest-timeout", "pytest-xdist"
 
@@ -33,7 +31,7 @@ only_highest_in_ci = pytest.mark.parametrize(
 def programs(request, uv, wheel, tmp_path_factory):
     """The `bin` folder of an environment with the extra `student`, without pins."""
     if not (python := PYTHONS[request.param]):
-        pytest.skip("Python 3.11 is not installed")
+        pytest.skip("Python 3.13 is not installed")
     folder = tmp_path_factory.mktemp(request.param)
     uv("venv", "--python", python, folder)
     install = "pip", "install", "--python", folder / "bin/python"

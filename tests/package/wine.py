@@ -8,7 +8,7 @@ from pathlib import Path
 from tests.cluster.room import machine
 from tests.package.environments import CONSTRAINTS, ENVIRONMENT, git, run
 
-PYTHON_VERSION = "3.11"  # the oldest, whose clocks are coarse
+PYTHON_VERSION = "3.13"  # the oldest, which has libtorrent
 LINKER = "x86_64-w64-mingw32-ld"
 PROGRAMS = {
     "wine": "Debian's wine and wine64",

@@ -9,15 +9,17 @@ inputs:
 runs:
   using: composite
   steps:
-    - id: newest
-      if: inputs.target == 'wheel-test' || inputs.target == 'test-newest'
-      uses: actions/setup-python@v5
-      with:
-        python-version: "3.15"
     - id: oldest
       uses: actions/setup-python@v5
       with:
-        python-version: "3.11"
+        python-version: "3.13"
+    - id: newest
+      uses: actions/setup-python@v5
+      with:
+        python-version: "3.15"
+    - uses: actions/setup-node@v4
+      with:
+        node-version: "26"
     # Also for the containers of `make docker-test`: they run without Docker's
     # AppArmor profile, so Ubuntu's restriction applies to them.
     - name: Allow user namespaces, which private networks need
@@ -38,10 +40,10 @@ runs:
       shell: bash
       env:
         TARGET: ${{ inputs.target }}
-        PYTHON: ${{ steps.oldest.outputs.python-path }}
-        P2PKIT_NEWEST_PYTHON: ${{ steps.newest.outputs.python-path }}
+        PYTHON: ${{ steps.newest.outputs.python-path }}
+        P2PKIT_OLDEST_PYTHON: ${{ steps.oldest.outputs.python-path }}
       run: |
         sudo git config --system --add safe.directory "$PWD"
         sudo git config --system --add safe.directory "$PWD/.git"
-        sudo --preserve-env=PYTHON,P2PKIT_NEWEST_PYTHON \
-          env -u XDG_RUNTIME_DIR -u XDG_CONFIG_HOME .ci/run "$TARGET"
+        sudo --preserve-env=PYTHON,P2PKIT_OLDEST_PYTHON \
+          env -u XDG_RUNTIME_DIR -u XDG_CONFIG_HOME PATH="$PATH" .ci/run "$TARGET"

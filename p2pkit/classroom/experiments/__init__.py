@@ -15,7 +15,7 @@ from contextvars import ContextVar
 from functools import partial
 from multiprocessing import parent_process
 from time import perf_counter
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from p2pkit.cluster import Cluster
 from p2pkit.cluster.processes.pickling import Packer
@@ -42,8 +42,6 @@ if TYPE_CHECKING:
     import pandas as pd
     from tqdm import tqdm
 
-Case = TypeVar("Case")
-Result = TypeVar("Result")
 
 ID_BITS = 160
 SETTLE_S = 5.0
@@ -148,7 +146,9 @@ def report_progress(report: Callable[[float], None]) -> Iterator[None]:
         _report.reset(token)
 
 
-def each(run: Callable[[Case], Result], cases: Iterable[Case]) -> list[Result]:
+def each[Case, Result](
+    run: Callable[[Case], Result], cases: Iterable[Case]
+) -> list[Result]:
     """Return the result of `run` for each case, such as a seed, in order.
 
     In interactive use, long runs are spread over all processors, with a progress bar.
@@ -191,7 +191,7 @@ def _can_pickle(run: object, cases: object, results: object) -> bool:
     return True
 
 
-def with_progress(cases: Iterable[Case]) -> tqdm[Case]:
+def with_progress[Case](cases: Iterable[Case]) -> tqdm[Case]:
     """Wrap cases in a progress bar, shown only for long, interactive runs.
 
     Use it instead of `each` for cases that depend on earlier ones.

@@ -125,7 +125,7 @@ def failures(
     **settings: Any,
 ) -> list[dict[str, Any]]:
     """Measure lookups just after a share of the nodes died at once (ToN table II)."""
-    usual = {"successors": 20, "alternatives": 10} | settings
+    usual: dict[str, Any] = {"successors": 20, "alternatives": 10} | settings
     rows = []
     for share in shares:
         ring = ConvergedRing(nodes, seed, ChordConfig.of(**usual))

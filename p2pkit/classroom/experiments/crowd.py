@@ -1,15 +1,13 @@
 """A simulated overlay whose nodes each have their own upload bandwidth."""
 
 from collections.abc import Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 from p2pkit.classroom.experiments import require_no_crash
 from p2pkit.core import Event, Record
 from p2pkit.core.driver import seeded
 from p2pkit.faults import Bandwidth, Constant, Link, Only, Plan
 from p2pkit.sim import SimNode, Simulation
-
-E = TypeVar("E", bound=Event)
 
 LATENCY = Constant(0.02)
 JOIN_S = 3.0
@@ -45,7 +43,7 @@ class UploadNetwork:
         self.sim.advance(seconds)
         require_no_crash(self.trace[checked:])
 
-    def events(self, kind: type[E]) -> list[tuple[float, str, E]]:
+    def events[E: Event](self, kind: type[E]) -> list[tuple[float, str, E]]:
         """Return the time, node and event of all events of one class."""
         trace = self.trace
         return [(x.at_s, x.node, x.event) for x in trace if isinstance(x.event, kind)]

@@ -7,7 +7,7 @@ docstring gives the expected values as formulas of the same parameters.
 import heapq
 import math
 from collections import Counter
-from typing import Any, TypeVar
+from typing import Any
 
 from p2pkit.classroom.experiments import SmallNetwork
 from p2pkit.core import Address, Event, InvariantViolated, Message, Record, validate
@@ -23,7 +23,6 @@ from p2pkit.protocols.swim.messages import (
     ViewChanged,
 )
 
-E = TypeVar("E", bound=Event)
 LATENCY_S = 0.005
 
 JOIN_S = 60.0
@@ -56,7 +55,7 @@ class Group(SmallNetwork):
         self._start_converged() if issubclass(protocol, Swim) else self._join()
         self.records.clear()
 
-    def reports(self, kind: type[E]) -> list[tuple[Record, E]]:
+    def reports[E: Event](self, kind: type[E]) -> list[tuple[Record, E]]:
         """Return the records of one kind of event, each with its event."""
         return [
             (record, record.event)
@@ -172,7 +171,8 @@ def first_detection(n: int, trials: int, seed: int, **settings: Any) -> list[int
     `**settings` are fields of `SwimConfig` that override the paper's.
     """
     validate(n >= 2, "this experiment needs at least 2 members", n)
-    group = Group(n, seed, **(PAPER_CONFIG | {"suspicion_mult": 100} | settings))
+    usual: dict[str, Any] = PAPER_CONFIG | {"suspicion_mult": 100}
+    group = Group(n, seed, **(usual | settings))
     period_s = group.period_s
     waited = []
     for _ in range(trials):
@@ -205,7 +205,7 @@ def false_alarms(
     With q = 1 - loss: ``(1 - q**2) * (1 - q**4)**helpers * e / (e - 1)``, the failed
     probes of one member in the e / (e - 1) periods that the first detection takes.
     """
-    usual = PAPER_CONFIG | {"suspicion_mult": 100, "helpers": helpers}
+    usual: dict[str, Any] = PAPER_CONFIG | {"suspicion_mult": 100, "helpers": helpers}
     group = Group(n, seed, **(usual | settings))
     group.set_loss(loss)
     group.advance(periods * group.period_s)
@@ -317,7 +317,8 @@ def lossy(
     n: int, loss: float, seconds: float, seed: int, **settings: Any
 ) -> dict[str, int]:
     """Inject packet loss while all members stay alive; count the false alarms."""
-    group = Group(n, seed, **({"push_pull_s": 1e6} | settings))
+    settings.setdefault("push_pull_s", 1e6)
+    group = Group(n, seed, **settings)
     group.set_loss(loss)
     group.advance(seconds)
     changes = [change.state for _, change in group.reports(ViewChanged)]

@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from enum import Enum
 from math import inf
 from pathlib import Path
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from msgspec import structs
 
@@ -35,8 +35,6 @@ from p2pkit.classroom.grading.times import (
     upload_number,
 )
 from p2pkit.classroom.grading.worksheets import UNCHANGED, Worksheets
-
-T = TypeVar("T")
 
 UNDECIDED = "it is unknown which attempt is the latest; choose one under [attempts]"
 
@@ -610,7 +608,7 @@ def _is_numbered(attempt: Attempt) -> bool:
     return attempt.is_own and attempt.label.platform == "moodle"
 
 
-def _highest(items: list[T], key: Callable[[T], Any]) -> list[T]:
+def _highest[T](items: list[T], key: Callable[[T], Any]) -> list[T]:
     """Return the items with the highest key, and those without a key."""
     best = max(filter(None, map(key, items)), default=None)
     return [item for item in items if not key(item) or key(item) == best]

@@ -2,6 +2,7 @@
 
 import ast
 import builtins
+import difflib
 import re
 import sys
 from collections.abc import Callable, Container, Iterator, Sequence
@@ -12,6 +13,9 @@ from p2pkit.classroom.grading.syntax import python_of
 
 NEWEST_MINOR = 15
 """The tables below have the additions of Python 3.12 up to this version."""
+
+MIN_SIMILARITY = 0.85
+"""That of a name of four letters to one with a letter more."""
 
 NEW_NAMES = re.compile(
     r"PythonFinalizationError|ImportCycleError|frozendict|sentinel"
@@ -91,7 +95,7 @@ def newer_errors(
     is_known = minor <= NEWEST_MINOR
 
     def is_suspect(error: str) -> bool:
-        is_own = is_known and _is_in_every_python(error, code, lab_names)
+        is_own = _is_in_every_python(error, code, lab_names, is_known=is_known)
         return bool(VERSION_ERROR.search(error)) and not is_own
 
     unparsed = [
@@ -102,25 +106,42 @@ def newer_errors(
     return [*lost_to_errors(result, is_suspect, unparsed)]
 
 
-def _is_in_every_python(error: str, code: str, lab_names: Container[str]) -> bool:
-    """Return whether an error occurs on every Python that the tables know."""
+def _is_in_every_python(
+    error: str, code: str, lab_names: Container[str], *, is_known: bool
+) -> bool:
+    """Return whether an error also occurs on a Python, which the tables may know."""
     missing = MISSING.search(error)
     if missing is None:
         return bool(IN_EVERY_PYTHON.search(error))
     if name := missing["name"]:
         # Since 3.14, an annotation may name what is not defined yet.
         may_exist = rf"from (?!p2pkit)\S+ import \*|(->|\w *:)[^=\n(]*\b{name}\b(?!\()"
-        return not (NEW_NAMES.fullmatch(name) or re.search(may_exist, code))
+        if NEW_NAMES.fullmatch(name) or re.search(may_exist, code):
+            return False
+        return is_known or _is_misspelled(name, code)
     module = missing["module"] or missing["source"] or missing["package"]
     owner = module or missing["type"] or missing["function"]
     member = missing["imported"] or missing["member"] or missing["attribute"]
     if member and (owner in NEW_MEMBERS or hasattr(builtins, owner)):
         is_special = member.startswith("__")
-        return not (is_special or member in NEW_MEMBERS.get(owner, "").split())
+        is_new = member in NEW_MEMBERS.get(owner, "").split()
+        return is_known and not (is_special or is_new)
     if module:
         top = module.partition(".")[0]
-        return not (top in sys.stdlib_module_names or NEW_NAMES.fullmatch(top))
+        is_standard = top in sys.stdlib_module_names or NEW_NAMES.fullmatch(top)
+        return is_known and not is_standard
     return owner in lab_names or bool(re.search(rf"\b(class|def) {owner}\b", code))
+
+
+def _is_misspelled(name: str, code: str) -> bool:
+    """Return whether a name resembles another, and is not used as a built-in would be.
+
+    Every built-in name since Python 3.0 is a function or a class, which code calls.
+    """
+    is_called = re.search(rf"\b{name} *\(", code)
+    others = set(re.findall(r"\w+", code)) - {name}
+    is_similar = difflib.get_close_matches(name, others, cutoff=MIN_SIMILARITY)
+    return name.islower() and not is_called and bool(is_similar)
 
 
 def _syntax_error(cell: str) -> SyntaxError | None:

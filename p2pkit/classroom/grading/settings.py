@@ -151,7 +151,8 @@ def settings_in(path: Path | None = None) -> Settings:
         raise ValueError(reason)
 
     try:
-        data = {"course": "labs", "out": "grades"} | tomllib.loads(text_of(path))
+        data: dict[str, Any] = {"course": "labs", "out": "grades"}
+        data |= tomllib.loads(text_of(path))
         settings = msgspec.convert(_with_times(data), Settings, dec_hook=decode)
         for slug, lab in settings.labs.items():
             if lab.late:

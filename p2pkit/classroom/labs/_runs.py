@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterable
 from dataclasses import replace
 from functools import wraps
-from typing import Any, TypeVar
+from typing import Any
 
 from msgspec import structs
 
@@ -14,16 +14,13 @@ from p2pkit.core import Settings
 from p2pkit.harness import Finding, Picture, Rate, Run, Scenario, Subject, Verdict
 from p2pkit.harness.scenarios.runner import StopCondition
 
-T = TypeVar("T")
-S = TypeVar("S", bound=Settings)
-
 
 def resized(case: Case, nodes: int) -> Case:
     """Return the same case with another number of nodes."""
     return replace(case, given={**case.given, "nodes": nodes})
 
 
-def configured(config: S, case: Case) -> S:
+def configured[S: Settings](config: S, case: Case) -> S:
     """Return node settings with those that a case gives, such as a second timeout."""
     names = case.given.keys() & config.__struct_fields__
     return structs.replace(config, **{name: case[name] for name in names})
@@ -87,7 +84,7 @@ def play_each(
     return [harness.play_whole(protocol, scenario_of(case, x), until) for x in seeds]
 
 
-def success_rate(
+def success_rate[T](
     case: Case, attempt: Callable[[int], T], succeeded: Callable[[T], bool],
     odds: float = 0.5,  # the minimum success probability of an attempt
 ) -> tuple[Rate, list[T]]:  # fmt: skip

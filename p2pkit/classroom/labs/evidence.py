@@ -1,15 +1,13 @@
 """Evidence: of the runs that a check makes, its verdict shows the one that failed."""
 
 from collections.abc import Callable, Generator, Iterator, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 from msgspec.structs import asdict, astuple, replace
 
 from p2pkit.harness import Finding, OneNode, Run, Verdict
 from p2pkit.harness.scenarios.playback import Playback
 from p2pkit.harness.scenarios.runner import collect_runs
-
-T = TypeVar("T")
 
 
 class _Witnessed(Finding, frozen=True):
@@ -76,7 +74,7 @@ def _has_raised(run: OneNode | Run) -> bool:
     return getattr(source, "failure", None) is not None
 
 
-def worst(runs: Sequence[T], score: Callable[[T], Any]) -> T:
+def worst[T](runs: Sequence[T], score: Callable[[T], Any]) -> T:
     """Return the run with the lowest score, such as False; among equals, the last.
 
     Examples

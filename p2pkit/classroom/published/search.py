@@ -197,7 +197,8 @@ def _reference_values(
     if way == "1 walker" and net["kind"] in ("random", "regular"):
         return "nodes / copies", None, 1 / share
     if _is_published(net) and not late:
-        return LV_SOURCE, *SEARCH_COSTS.get((way, share), (None, None))
+        messages, hops = SEARCH_COSTS.get((way, share), (None, None))
+        return LV_SOURCE, messages, hops
     return "", None, None
 
 

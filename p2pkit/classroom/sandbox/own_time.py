@@ -11,11 +11,8 @@ import sys
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
-from typing import TypeVar
 
 from p2pkit.core.libraries import load
-
-T = TypeVar("T")
 
 POLL_S = 0.05
 """How often a process is observed while it is late; an ordinary call takes 0.1 ms."""
@@ -56,7 +53,7 @@ class ChildSocket:
         while data:
             data = data[self._wait_for(partial(self._sock.send, data)) :]
 
-    def _wait_for(self, operation: Callable[[], T]) -> T:
+    def _wait_for[T](self, operation: Callable[[], T]) -> T:
         try:
             return operation()
         except TimeoutError:

@@ -17,7 +17,7 @@ import weakref
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, ExitStack
 from functools import partial
-from typing import Any, ClassVar, NoReturn, Self, TypeVar
+from typing import Any, ClassVar, NoReturn, Self
 
 import msgspec
 
@@ -36,8 +36,6 @@ from p2pkit.harness.scenarios.scenario import ProtocolSpec
 from p2pkit.harness.scenarios.student_errors import NeverEnds, NotWritten, StudentError
 from p2pkit.harness.scenarios.student_protocol import Examined, with_face
 from p2pkit.net.node import NetContext
-
-T = TypeVar("T")
 
 TOTAL_MEMORY_BYTES = 1024 * MIB
 """Memory budget of all children together; each still gets `MIN_MEMORY_BYTES`."""
@@ -457,7 +455,7 @@ class ZygoteClient:
         """Return a running child's process id."""
         return self._ask("find", child, int)
 
-    def _ask(self, do: str, child: int, decode: Callable[[bytes], T]) -> T:
+    def _ask[T](self, do: str, child: int, decode: Callable[[bytes], T]) -> T:
         self.order(zygote.ZygoteCommand(do=do, child=child))
         try:
             return decode(wire.Channel(self._control, MIB).receive())

@@ -13,15 +13,13 @@ from collections import deque
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, nullcontext
 from functools import lru_cache, wraps
-from typing import Any, NamedTuple, Protocol, TypeVar, cast
+from typing import Any, NamedTuple, Protocol, cast
 
 from p2pkit.cluster.backends.carrier import require_outside_callback
 from p2pkit.cluster.control.run import ClusterRun
 from p2pkit.core import ClusterError, P2PError
 from p2pkit.core.error_reports import fold_traceback
 from p2pkit.sim import Simulation, _interrupts
-
-F = TypeVar("F", bound=Callable[..., Any])
 
 Owner = int | Callable[[Any], Any] | None
 """The object whose method is called: None for the cluster, an entry number for the
@@ -195,7 +193,7 @@ class _Replayable(Protocol):
     def __getitem__(self, name: str, /) -> object: ...
 
 
-def record_calls(function: F) -> F:
+def record_calls[F: Callable[..., Any]](function: F) -> F:
     """Decorate a function to record its calls in the journal.
 
     Its first argument is a cluster, or an object that a recorded call returned.

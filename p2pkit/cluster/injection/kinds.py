@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from enum import Enum, auto
 from functools import partial
 from math import inf
-from typing import Any, ClassVar, TypeVar
+from typing import Any, ClassVar
 
 from p2pkit.cluster.backends.external import NO_CLOCK_FAULT, is_external
 from p2pkit.cluster.control.run import ClusterRun
@@ -133,10 +133,8 @@ FAULTS: dict[str, Fault] = {}
 
 _NO_FAULT = Fault()
 
-_Kind = TypeVar("_Kind", bound=type[Fault])
 
-
-def register(kind: _Kind) -> _Kind:
+def register[Kind: type[Fault]](kind: Kind) -> Kind:
     """Add a kind of fault to `FAULTS`; a class decorator."""
     if kind.name in ("", "call", *FAULTS):
         reason = f"{kind.__name__} needs a name of its own, not {kind.name!r}"

@@ -14,7 +14,7 @@ from collections.abc import Callable, Sequence
 from concurrent.futures import Future
 from contextlib import ExitStack
 from pathlib import Path
-from typing import IO, Any, Literal, NamedTuple, Protocol, TypeVar
+from typing import IO, Any, Literal, NamedTuple, Protocol
 
 import msgspec
 
@@ -29,7 +29,6 @@ from p2pkit.net.node import open_socket
 Network = Literal["host", "private"]
 """The machine's own network, or a private network namespace for one cluster."""
 
-T = TypeVar("T")
 
 EXIT_TIMEOUT_S = 5.0
 """Timeout for the supervisor to stop its hosts and exit."""
@@ -253,7 +252,7 @@ class SpawnLauncher:
         return process
 
 
-def done(result: T) -> Future[T]:
+def done[T](result: T) -> Future[T]:
     """Return a completed future."""
     future: Future[T] = Future()
     future.set_result(result)
@@ -308,7 +307,7 @@ class SupervisorClient:
     def send(self, order: dict[str, Any]) -> None:
         send_line(self._control, order)
 
-    def request(
+    def request[T](
         self, order: dict[str, Any], read: Callable[[SupervisorReply], T]
     ) -> Future[T]:
         """Send a command; the future gets the result or error of ``read(reply)``."""

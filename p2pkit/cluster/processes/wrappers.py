@@ -12,8 +12,7 @@ from p2pkit.cluster.processes import classes
 from p2pkit.core._inspect import aliased, substituted
 
 LRU_CACHE_TYPE = type(functools.cache(int))
-_ALIAS_TYPE: Any = getattr(typing, "TypeAliasType", typing.NewType)  # since Python 3.12
-WRAPPER_TYPES = LRU_CACHE_TYPE, typing.NewType, _ALIAS_TYPE
+WRAPPER_TYPES = LRU_CACHE_TYPE, typing.NewType, typing.TypeAliasType
 
 HINT_REDUCERS: dict[type, Callable[[Any], classes.ReduceTuple]] = {
     # A reference may hold all of a cell's globals.
@@ -37,10 +36,10 @@ def reduce_wrapper(value: Any) -> classes.ReduceTuple:
     """Reduce what the standard library can pickle only by name."""
     if isinstance(value, typing.NewType):
         return typing.NewType, (value.__name__, value.__supertype__)
-    if isinstance(value, _ALIAS_TYPE):
+    if isinstance(value, typing.TypeAliasType):
         parameters = value.__type_params__
         if any(type(parameter) is not typing.TypeVar for parameter in parameters):
-            make = functools.partial(_ALIAS_TYPE, type_params=parameters)
+            make = functools.partial(typing.TypeAliasType, type_params=parameters)
             return make, (value.__name__, aliased(value))
         box: list[Any] = []  # filled afterwards, since an alias may refer to itself
         head = (

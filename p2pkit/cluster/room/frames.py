@@ -15,7 +15,7 @@ are multiples of 4, the guest's lie between them, and a timer adds `VIA_TIMER`.
 
 import asyncio
 from collections.abc import Callable
-from typing import Annotated, Any, Literal, TypeVar
+from typing import Annotated, Any, Literal
 
 import msgspec
 from msgspec import Meta
@@ -33,8 +33,6 @@ from p2pkit.core._proxies.effects import (
     TimerCanceled,
     TimerSet,
 )
-
-T = TypeVar("T")
 
 MAX_FRAME_BYTES = 512 << 10
 MAX_HELLO_BYTES = 32 << 10
@@ -279,7 +277,7 @@ def pack(frame: Frame | Hello) -> bytes:
     return len(data).to_bytes(_LENGTH_BYTES) + data
 
 
-async def read_frame(
+async def read_frame[T](
     reader: asyncio.StreamReader,
     decode: Callable[[Any], T],
     max_bytes: int = MAX_FRAME_BYTES,

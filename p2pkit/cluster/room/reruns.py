@@ -8,16 +8,14 @@ recognized by the id that the front end sends, or else by its text.
 import ast
 import threading
 from collections.abc import Callable, Collection
-from typing import Any, Generic, TypeVar
+from typing import Any
 from weakref import WeakKeyDictionary
 
 from p2pkit.cluster.cells import user_variables
 from p2pkit.core.libraries import ipython_shell
 
-T = TypeVar("T")
 
-
-class Reruns(Generic[T]):
+class Reruns[T]:
     """The objects of one kind, by the cells that have made them.
 
     If a run of a cell makes any, `retire` then gets those of its earlier runs that no

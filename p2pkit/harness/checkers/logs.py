@@ -241,13 +241,14 @@ class _Logs:
 
     def _check_offsets(self, key: str, polled: list[tuple[int, Call]]) -> Anomalies:
         for (old, earlier), (new, later) in pairwise(polled):
-            polls = (later,) if earlier is later else (earlier, later)
+            polls: tuple[Call, ...] = (later,) if earlier is later else (earlier, later)
             step = f"in {key!r}, offset {new} follows {old}"
             if new <= old:
                 yield f"Nonmonotonic poll: {step}:", *polls
             elif (skipped := self._offset_between(key, old, new)) is not None:
                 what = f"Poll skip: {step}, but {skipped} holds a message:"
-                yield what, self.entries[key, skipped][1], *polls
+                calls = self.entries[key, skipped][1], *polls
+                yield what, *calls
 
     def find_overcommits(self) -> Anomalies:
         """Find committed offsets from which a new consumer would miss a message."""

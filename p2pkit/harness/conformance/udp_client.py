@@ -6,7 +6,6 @@ import socket
 from collections.abc import Callable
 from contextlib import suppress
 from itertools import count
-from typing import TypeVar
 
 from p2pkit.core import (
     Address,
@@ -22,8 +21,6 @@ from p2pkit.harness.conformance.rules import (
 TIMEOUT_S = 0.3
 TRIES = 4
 
-T = TypeVar("T")
-
 
 class Line:
     """A UDP socket that sends requests to one node."""
@@ -34,7 +31,7 @@ class Line:
         self.numbers = count(1)
         self.host, self.port = asker.getsockname()[:2]
 
-    def ask(self, data: bytes, read: Callable[[bytes], T | None]) -> T:
+    def ask[T](self, data: bytes, read: Callable[[bytes], T | None]) -> T:
         """Send a datagram, with retries, until `read` accepts a response."""
         for _ in range(TRIES):
             self.socket.send(data)

@@ -1,12 +1,9 @@
 """Breadth-first search of a graph that is generated on the way."""
 
 from collections.abc import Callable, Hashable, Iterable, Iterator
-from typing import Generic, TypeVar
-
-S = TypeVar("S", bound=Hashable)
 
 
-class BreadthFirst(Generic[S]):
+class BreadthFirst[S: Hashable]:
     """Iterates over the states that can be reached from `first`, nearest first.
 
     Attributes

@@ -278,7 +278,8 @@ class Walker(Explorer):
     def _subject(self, state: State, move: Move) -> Hashable:
         kind, *details = move.stimulus
         if kind == "receive":
-            return details[0], type(decoded(self.setup, details[1]))
+            message_type: object = type(decoded(self.setup, details[1]))
+            return details[0], message_type
         if kind == "timer":
             return state.nodes[move.node].timers[details[0]].name
         return details[0] if kind == "call" else None

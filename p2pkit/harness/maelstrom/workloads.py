@@ -72,7 +72,7 @@ class Request(NamedTuple):
     pause_s: float = 0.0  # time since the operation's previous request ended
 
 
-Script = Generator[Request, Call, None]
+Script = Generator[Request, Call]
 """One operation: it yields requests, and is sent each completed call."""
 
 

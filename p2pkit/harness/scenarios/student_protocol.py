@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from functools import partial, partialmethod
-from typing import Any, ClassVar, TypeVar
+from typing import Any, ClassVar
 
 from msgspec.structs import astuple
 
@@ -40,7 +40,6 @@ from p2pkit.harness.scenarios.student_errors import StudentError
 
 REQUIRED_METHODS = ("bootstrap", "receive")
 STREAM_METHODS = ("on_connected", "on_closed")
-E = TypeVar("E", bound="Examined")
 
 
 class _Returned(Event, frozen=True):
@@ -294,7 +293,7 @@ def examined(inside: type[Any], spec: ProtocolSpec) -> type[Examined]:
     return with_face(Examined, inside.__name__, spec, attributes)
 
 
-def with_face(
+def with_face[E: "Examined"](
     kind: type[E], name: str, spec: ProtocolSpec, more: Mapping[str, Any]
 ) -> type[E]:
     """Subclass `kind` with the attributes and methods that `spec` describes."""

@@ -14,7 +14,7 @@ from multiprocessing.connection import Connection
 from threading import Lock, Thread
 from traceback import format_exception_only
 from types import ModuleType
-from typing import Any, TypeVar
+from typing import Any
 
 from p2pkit.cluster.processes.pickling import Packer, pack_for_parent, unpack
 from p2pkit.core._debuggers import undebugged_children
@@ -25,11 +25,8 @@ from p2pkit.harness.support.watchdog import report_stalls
 YIELD_S = 0.001
 """Pause that lets the threads of the pool run; a busy main thread starves them."""
 
-C = TypeVar("C")
-T = TypeVar("T")
 
-
-def map_parallel(
+def map_parallel[C, T](
     run: Callable[[C], T],
     cases: Sequence[C],
     most: int | None = None,
@@ -37,7 +34,7 @@ def map_parallel(
     here_too: bool = False,
     hash_seed: int | None = None,
     packer: Packer | None = None,
-) -> Generator[tuple[int, T], None, None]:
+) -> Generator[tuple[int, T]]:
     """Yield the index and the result of each case, in order of completion.
 
     `most` limits the number of processes (default: one per processor). With `here_too`

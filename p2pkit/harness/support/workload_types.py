@@ -6,7 +6,7 @@ from typing import Any
 from p2pkit.core import Rng
 from p2pkit.observe.calls import Call
 
-Client = Callable[[Rng], Generator[Any, Call, None]]
+Client = Callable[[Rng], Generator[Any, Call]]
 """A generator function that yields a method name, or a tuple of the name and its
 arguments, and is sent the completed `Call`."""
 

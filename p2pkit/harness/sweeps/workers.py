@@ -59,7 +59,7 @@ def run_cells(
     *,
     has_many_seeds: bool,
     is_cached: bool,
-) -> Generator[tuple[int, Outcome], None, None]:
+) -> Generator[tuple[int, Outcome]]:
     """Yield the key and the outcome of each cell, in order of completion."""
     if not cells:
         return
@@ -217,7 +217,7 @@ def _spawned_main() -> None:
 
 def _map_dask(
     client: Any, work: bytes, packed: list[bytes]
-) -> Generator[tuple[int, bytes], None, None]:
+) -> Generator[tuple[int, bytes]]:
     futures = client.map(partial(_run_spawned, work), packed, pure=False)
     places = {future.key: index for index, future in enumerate(futures)}
     try:

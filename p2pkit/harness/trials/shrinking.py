@@ -14,7 +14,7 @@ from itertools import islice, permutations, takewhile
 from math import inf
 from statistics import median
 from time import monotonic, process_time
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from msgspec.structs import replace
 
@@ -47,8 +47,6 @@ TRIES = 60
 
 MAX_CUSTOM_DELAYS = 8
 """Maximum number of messages with an individual delay that a result lists."""
-
-T = TypeVar("T")
 
 
 class Reruns(NamedTuple):
@@ -329,7 +327,7 @@ def _size(played: Played) -> int:
     return len(played.case.steps) + len(played.case.odd)
 
 
-def _shrink(things: tuple[T, ...], enough: Callable[[tuple[T, ...]], bool]) -> None:
+def _shrink[T](things: tuple[T, ...], enough: Callable[[tuple[T, ...]], bool]) -> None:
     """Remove halves, quarters, ... of `things` while `enough` accepts the rest."""
     size = max(1, len(things) // 2)
     while things:

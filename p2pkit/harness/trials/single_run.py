@@ -11,7 +11,7 @@ from functools import partial
 from itertools import chain, compress
 from math import inf
 from operator import gt
-from typing import Any, TypeVar
+from typing import Any
 
 from msgspec import structs
 
@@ -60,8 +60,6 @@ from p2pkit.sim.storms import Storm, event_limit
 
 MAX_FINAL_CALLS = 40
 """Maximum calls per method and node that probe for recovery after a `Nemesis`."""
-
-T = TypeVar("T")
 
 
 class Execution:
@@ -553,7 +551,7 @@ def lacks_success(calls: Sequence[Call], since_s: float = -inf) -> bool:
     return not done or done != {call.verb for call in calls}
 
 
-def relative_to(began_s: float, some: Iterable[T]) -> tuple[T, ...]:
+def relative_to[T](began_s: float, some: Iterable[T]) -> tuple[T, ...]:
     """Return calls or message records with times relative to `began_s`."""
 
     def shift(record: Any) -> Any:

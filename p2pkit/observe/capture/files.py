@@ -14,7 +14,7 @@ import socket
 import struct
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field, replace
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
@@ -36,7 +36,6 @@ from p2pkit.observe.capture.ring import BLOCK_HEAD, BLOCK_HEAD_AT, PACKET_HEAD
 Bytes = NDArray[np.uint8]
 Ints = NDArray[np.int64]
 Mask = NDArray[np.bool_]
-_T = TypeVar("_T")
 
 MAX_PACKET_BYTES = 1 << 18
 """Maximum packet length, as in libpcap; a record that claims more is damaged."""
@@ -104,7 +103,7 @@ def ints(values: object) -> Ints:
     return np.asarray(values, dtype=np.int64)
 
 
-def read_only(columns: _T) -> _T:
+def read_only[T](columns: T) -> T:
     """Return an object whose arrays now refuse edits, since later results use them."""
     for value in vars(columns).values():
         if isinstance(value, np.ndarray):

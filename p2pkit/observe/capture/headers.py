@@ -131,6 +131,7 @@ def _read(records: Records) -> Headers:
     transport = network.skip(size)
     is_tcp = carried == TCP
     is_udp = carried == UDP
+    head: Ints
     head = np.where(is_udp, 8, np.where(is_tcp, (transport.byte(12) >> 4) * 4, 0))
     head = np.where((carried == ICMP) | (carried == ICMP6), 8, head)
     impossible = (is_tcp & (head < 20)) | (size + head > whole)

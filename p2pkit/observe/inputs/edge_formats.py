@@ -114,7 +114,7 @@ def _parse_gml(text: str) -> Any:
     tokens = r'"[^"]*"|#.*|(?P<graph>\bgraph\s*\[)|(?P<key>\bkey\b)'
     escaped = text.encode("ascii", "xmlcharrefreplace").decode()
     graph = nx.parse_gml(re.sub(tokens, adapted, escaped), label="id")
-    boxes = [node for node, is_group in graph.nodes(data="isGroup") if is_group]
+    boxes = [node for node in graph if graph.nodes[node].get("isGroup")]
     return _without_boxes(graph, boxes)
 
 

@@ -8,7 +8,7 @@ Read next: ``node.py``.
 """
 
 from collections.abc import Iterable, Iterator
-from typing import Annotated, Literal, TypeVar
+from typing import Annotated, Literal
 
 from msgspec import Meta, Struct, msgpack
 
@@ -32,7 +32,6 @@ MAX_MERGED_WRITERS = 48
 """Maximum writers in all siblings of a key together; a digest has no value to carry."""
 
 WRITER_BYTES = 8
-Item = TypeVar("Item")
 encode = msgpack.Encoder().encode
 Key = Annotated[bytes, Meta(max_length=MAX_KEY_BYTES)]
 Value = Annotated[bytes, Meta(max_length=MAX_VALUE_BYTES)]
@@ -90,7 +89,7 @@ class Updated(Heard, frozen=True):
     """A key's versions have changed at this node; hops are not counted."""
 
 
-def paginate(items: Iterable[Item]) -> Iterator[tuple[Item, ...]]:
+def paginate[Item](items: Iterable[Item]) -> Iterator[tuple[Item, ...]]:
     """Split items into pages of at most `PAGE_BYTES`; each item must fit in one."""
     page: list[Item] = []
     size = 0

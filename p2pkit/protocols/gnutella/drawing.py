@@ -3,7 +3,7 @@
 from collections import Counter
 from collections.abc import Mapping
 from dataclasses import replace
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from p2pkit.core import Address, Event, Heard
 from p2pkit.core.description import Chart, Drawing, Hue, Look, Overview, Trail
@@ -55,9 +55,6 @@ class FloodScene(Gnutella):
 
 class WalkScene(FloodScene):
     """A servent of the scene of random walks."""
-
-
-QueryEvent = TypeVar("QueryEvent", QueryArrived, HitRouted)
 
 
 class _NodeData(NamedTuple):
@@ -112,7 +109,7 @@ def _draw_search(overview: Overview) -> dict[str, Look]:
     return looks
 
 
-def _events_of_query(
+def _events_of_query[QueryEvent: (QueryArrived, HitRouted)](
     overview: Overview, kind: type[QueryEvent], query: object
 ) -> list[tuple[str, QueryEvent]]:
     """Return a query's events of one class, each with the name of its node."""

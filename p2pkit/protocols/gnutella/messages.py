@@ -12,7 +12,7 @@ from base64 import b32decode, b32encode
 from collections.abc import Mapping
 from functools import lru_cache
 from hashlib import sha1
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 import msgspec
 
@@ -409,17 +409,15 @@ def vendor_message(guid: bytes, selector: int, data: bytes) -> Vendor:
 MAX_CLAIMED_TTL = 15
 """Maximum TTL in a received message; one with a higher TTL is rejected as forged."""
 
-D = TypeVar("D", bound=Descriptor)
 
-
-def next_hop_copy(message: D) -> D:
+def next_hop_copy[D: Descriptor](message: D) -> D:
     """Return a message as forwarded: its TTL decremented and its hops incremented."""
     ttl = max(message.ttl - 1, 0)
     hops = message.hops + 1
     return msgspec.structs.replace(message, ttl=ttl, hops=hops)
 
 
-def clamp_ttl(message: D, most: int) -> D:
+def clamp_ttl[D: Descriptor](message: D, most: int) -> D:
     """Return a message with its TTL clamped so that TTL plus hops is at most `most`.
 
     Raises `RemoteProtocolError` if it is beyond that limit or its TTL is implausible.

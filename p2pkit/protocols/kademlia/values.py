@@ -20,7 +20,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 import msgspec
 
@@ -43,8 +43,6 @@ from p2pkit.protocols.sequences import delay, result_of
 
 if TYPE_CHECKING:
     from p2pkit.protocols.kademlia.node import Kademlia
-
-_T = TypeVar("_T")
 
 
 # Storage is bounded, and replication among holders does not extend an item's lifetime.
@@ -633,16 +631,16 @@ class Replication:
         await self._run_limited(self._republish, due, MAX_CONCURRENT)
         self._schedule("republish", self.config.republish_s, self._on_republish)
 
-    async def _run_limited(
-        self, act: Callable[[_T], Awaitable[object]], due: list[_T], limit: int
+    async def _run_limited[T](
+        self, act: Callable[[T], Awaitable[object]], due: list[T], limit: int
     ) -> None:
         """Run `act` on all items, `limit` at a time."""
         waiting = deque(due)
         workers = [self._work_off(act, waiting) for _ in range(min(limit, len(due)))]
         await Protocol.gather(self.node, workers)
 
-    async def _work_off(
-        self, act: Callable[[_T], Awaitable[object]], waiting: deque[_T]
+    async def _work_off[T](
+        self, act: Callable[[T], Awaitable[object]], waiting: deque[T]
     ) -> None:
         """Run `act` on one waiting item after another, as fast as peers accept."""
         node = self.node

@@ -7,6 +7,7 @@ from p2pkit.core.description import (
     Chart,
     Description,
     Drawing,
+    Hue,
     Look,
     PanelTable,
     Peer,
@@ -19,7 +20,12 @@ from p2pkit.protocols.spread_drawing import BROADCAST_COLORS, draw_broadcast
 from p2pkit.protocols.useful import of_class
 
 MISSING = "has the id, waits or grafts"
-_COLORS = BROADCAST_COLORS | {MISSING: "yellow", "eager": "blue", "lazy": "gray"}
+_COLORS: dict[str, Hue] = {
+    **BROADCAST_COLORS,
+    MISSING: "yellow",
+    "eager": "blue",
+    "lazy": "gray",
+}
 
 
 def _look(node: Plumtree) -> Look:

@@ -5,7 +5,7 @@ Read first: ``bodies.py``. Read next: ``wire.py``, for the envelopes around them
 
 from collections.abc import Callable
 from functools import singledispatch
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 
@@ -13,8 +13,6 @@ from p2pkit.core import Address, Message, RemoteProtocolError
 from p2pkit.protocols.swim import bodies as b
 from p2pkit.protocols.swim import messages as m
 from p2pkit.protocols.swim.bodies import decode_text, from_raw, to_raw
-
-T = TypeVar("T")
 
 PING, INDIRECT, ACK, SUSPECT, ALIVE, DEAD, PUSH_PULL = range(7)
 
@@ -24,7 +22,7 @@ MAX_ENTRIES: Final = 16_384
 """Maximum members in one push/pull."""
 
 
-def decoder_for(kind: type[T]) -> Callable[[bytes], T]:
+def decoder_for[T](kind: type[T]) -> Callable[[bytes], T]:
     """Return a decoder for bodies of type `kind`."""
     decode = msgspec.msgpack.Decoder(kind).decode
 

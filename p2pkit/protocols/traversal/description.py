@@ -184,9 +184,9 @@ def _combine(overview: Overview) -> dict[str, Look]:
     left = -1.3, -0.7, -1.3, 1.3
     looks = line_up(overview, lambda look: lines.get(str(look.color), left))
     calls = [
-        (*call, name)
+        (at, trail, name)
         for name, look in overview.looks.items()
-        for call in look.data or ()
+        for at, trail in look.data or ()
     ]
     for _, trail, name in sorted(calls, key=lambda call: call[0])[-SHOWN_CALLS:]:
         looks[name] = looks[name]._replace(trails=[*looks[name].trails, trail])

@@ -31,7 +31,7 @@ def _check_ledger(run: Any) -> Verdict:
     )
 
 
-def _mine_and_pay(rng: Any) -> Generator[Any, Any, None]:
+def _mine_and_pay(rng: Any) -> Generator[Any, Any]:
     while (own := (yield "wallet_address")).outcome != "ok":
         pass  # the node may be down
     while True:

@@ -10,7 +10,7 @@ import sys
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager, nullcontext, suppress
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 from urllib.parse import quote
 
 from msgspec.structs import replace
@@ -47,8 +47,6 @@ from p2pkit.systems.bittorrent.service.trackers import join_dht, run_announcers
 from p2pkit.systems.bittorrent.service.video import VideoServer
 from p2pkit.systems.bittorrent.service.web_seeds import WebSeed
 from p2pkit.systems.web import start_server
-
-T = TypeVar("T")
 
 TICK_S = 0.5
 """Interval between progress checks; a stall that lasts for two is reported."""
@@ -342,7 +340,7 @@ class Downloader:
         elif self.nodes:
             warn("--bootstrap is ignored: a private torrent does not use the DHT")
 
-    async def _wait_for(self, operation: Operation[T], node: BitTorrent) -> T:
+    async def _wait_for[T](self, operation: Operation[T], node: BitTorrent) -> T:
         """Wait for a result, reporting stalls; fail when no source is left."""
         self._ended.clear()
         operation.then(lambda _: self._ended.set())

@@ -12,7 +12,6 @@ import re
 from collections.abc import AsyncGenerator, Iterable, Iterator
 from itertools import chain
 from math import inf
-from typing import TypeVar
 from urllib.parse import quote
 
 from p2pkit.core import LocalProtocolError
@@ -24,8 +23,6 @@ from p2pkit.systems.ipfs.protocol.dag import Blocks, DagSize, NotFound, walk
 from p2pkit.systems.ipfs.protocol.exporter import read, resolve, scan
 from p2pkit.systems.ipfs.protocol.unixfs import DagNode, Link
 from p2pkit.systems.web import StreamedResponse, text
-
-T = TypeVar("T")
 
 IPLD = "application/vnd.ipld."
 _ENTITY_BYTES = re.compile(r"(-?[0-9]{1,19}):(-?[0-9]{1,19}|\*)")
@@ -84,7 +81,7 @@ class ResponseBuilder:
             self._open(cid)
             steps = walk(self.blocks, cid, repeat=dups == "y")
 
-        async def body(start: int, end: int) -> AsyncGenerator[bytes, None]:
+        async def body(start: int, end: int) -> AsyncGenerator[bytes]:
             yield car.header(cid)
             sent = set[Cid]()
             async for step in self._fetch_and_walk(chain(self.path[:-1], steps)):
@@ -110,7 +107,7 @@ class ResponseBuilder:
         raise LocalProtocolError(reason)
 
     def _file(self, cid: Cid, name: str) -> StreamedResponse:
-        async def body(start: int, end: int) -> AsyncGenerator[bytes, None]:
+        async def body(start: int, end: int) -> AsyncGenerator[bytes]:
             async for step in self._fetch_and_walk(read(self.blocks, cid, start, end)):
                 if isinstance(step, bytes):
                     yield step
@@ -142,7 +139,7 @@ class ResponseBuilder:
         headers = self._headers("text/html; charset=utf-8", f"{cid}.html")
         return Response(200, page.encode(), headers)
 
-    async def _fetch_and_walk(self, steps: Iterable[T]) -> AsyncGenerator[T, None]:
+    async def _fetch_and_walk[T](self, steps: Iterable[T]) -> AsyncGenerator[T]:
         """Yield the steps of a DAG traversal, fetching each missing block first."""
         ipfs = self.node.protocol
         for step in steps:

@@ -46,7 +46,9 @@ class StrictRow(Row):
     @property
     def ok(self) -> bool | None:
         """Whether the mean is within the tolerance; None if the row is not checked."""
-        return Row(**vars(self) | {"error": 0.0}).ok
+        fields = vars(self).copy()
+        fields["error"] = 0.0
+        return Row(**fields).ok
 
 
 def _row(*args: Any) -> Row:

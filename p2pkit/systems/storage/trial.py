@@ -34,7 +34,7 @@ GUARANTEES = {
 CHAOS = Chaos(kill=2, cut=3, clock=1, loss=2, duplication=1, lasts_s=2.0)
 """No disk is wiped: a quorum that loses acknowledged writes guarantees nothing."""
 
-Script = Generator[Any, Call, None]
+Script = Generator[Any, Call]
 
 
 def _unique_value(rng: Rng) -> bytes:

@@ -94,7 +94,7 @@ def show(
         raise LocalProtocolError(reason)
     lines = [source or 10.0 * rate, *uploads]
     configs = [
-        StreamConfig.of(**{"upload": MAX_UTILIZATION * rate_limit} | settings)
+        StreamConfig.of(**{"upload": MAX_UTILIZATION * rate_limit, **settings})
         for rate_limit in lines
     ]
     crowd = UploadNetwork(Stream, configs, lines, seed)
@@ -155,4 +155,5 @@ def near_bound(
     rate = int(share * rate_bound(source, uploads))
     copies = min(max(1.0, 0.96 * source / rate), 64.0)
     defaults = {"seconds": 120, "copies": copies, "buffer_s": 4.0, "active": 12}
-    return show(uploads, rate, source, **defaults | options)
+    options = defaults | options
+    return show(uploads, rate, source, **options)

@@ -86,7 +86,7 @@ def rollout(
     the patch to all neighbors; gossip pulls all of it from one; the swarm, `Updates`,
     floods a signed list of hashes and pulls blocks from all.
     """
-    if way not in ("flood", "gossip", "swarm") or machines < 1:
+    if machines < 1 or way not in ("flood", "gossip", "swarm"):
         reason = "a rollout goes by flood, gossip or swarm to at least one machine"
         raise LocalProtocolError(reason)
     patch = seeded(seed, "patch").randbytes(PATCH_BYTES)

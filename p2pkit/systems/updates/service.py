@@ -220,7 +220,7 @@ class Mirror:
                 raise P2PError(reason)
             return data
 
-        async def read(start: int, end: int) -> AsyncGenerator[bytes, None]:
+        async def read(start: int, end: int) -> AsyncGenerator[bytes]:
             for offset in range(start - start % size, end, size):
                 yield (await block(offset // size))[
                     max(0, start - offset) : end - offset

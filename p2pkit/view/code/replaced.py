@@ -53,7 +53,7 @@ def as_defined(kind: type[Any]) -> type[Any]:
     if not cells:
         return kind
     notebook = next(iter(cells.values()))
-    namespace = notebook | {
+    namespace: dict[str, Any] = notebook | {
         base.__name__: base for base in (kind.Config, *kind.__mro__[1:])
     }
     namespace[_RESTORED] = set()

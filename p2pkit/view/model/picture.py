@@ -315,8 +315,8 @@ def _links(
         return tuple(chosen), len(chosen)
     links = tuple(graph.edges)
     # A live scene has only the degrees of a large complete graph.
-    degrees = graph.nodes.data("quantities", default={})
-    stated = int(sum(quantities.get("degree", 0) for _, quantities in degrees))
+    quantities = (node.get("quantities", {}) for node in graph.nodes.values())
+    stated = int(sum(one.get("degree", 0) for one in quantities))
     return links, len(links) or stated
 
 
@@ -744,8 +744,8 @@ def _edge_style(number: int, kinds: int) -> tuple[str, str]:
 
 
 MEASURES: dict[str, tuple[str, Callable[[Overlay, str], float]]] = {
-    "in-degree": ("in-degree", lambda graph, name: graph.in_degree(name)),
-    "degree": ("neighbors", lambda graph, name: graph.out_degree(name)),
+    "in-degree": ("in-degree", lambda graph, name: graph.in_degree[name]),
+    "degree": ("neighbors", lambda graph, name: graph.out_degree[name]),
     "load": ("messages so far", lambda *node: _sum_counters(*node, "sent", "received")),
     "traffic": (
         "payload bytes so far",

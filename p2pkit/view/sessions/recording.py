@@ -47,7 +47,7 @@ def _without_secret(text: str, session: Session) -> str:
 def hello_of(session: Session, *, autoplay: bool, guide: object) -> dict[str, Any]:
     """Return the message from which a view plays those frames without a session."""
     frames = session.frame_store.last_frames()
-    hello = session.hello(live=False, frames=frames) | {"guide": guide}
+    hello: dict[str, Any] = session.hello(live=False, frames=frames) | {"guide": guide}
     hello["about"] |= {"autoplay": autoplay, **_NOT_LIVE}
     nearest_first = frames if autoplay else frames[::-1]
     return hello | _node_tables(session) | _message_contents(session, nearest_first)

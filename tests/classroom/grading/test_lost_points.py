@@ -66,9 +66,9 @@ def test_doubts_only_errors_that_another_python_could_cause(tmp_path):
     submit(tmp_path, "wrong", "2")
     submit(tmp_path, "divides", "1 // 0")
     submit(tmp_path, "newer", "os.newer()", "import os")
-    submit(tmp_path, "invented", "math.newer()", "import math")
+    submit(tmp_path, "invented", "math.newer()", "import math", version="3.15.0")
     submit(tmp_path, "syntax", 'len(f"{own $ 1}")')
-    submit(tmp_path, "misspelled", "herd", version="3.15.0")
+    submit(tmp_path, "misspelled", "herd")
     submit(tmp_path, "shown", "os.newer()", "import os", version="", shown=passed)
     submit(tmp_path, "typo", "os.newer()", "import os", version="")
 

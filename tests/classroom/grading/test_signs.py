@@ -123,5 +123,19 @@ def test_doubts_only_what_a_newer_python_explains(code, error, is_doubted):
     assert bool(newer_errors(stopped_by(error), [code], 15, {"Ping"})) == is_doubted
 
 
-def test_a_python_that_the_tables_do_not_know_may_have_any_name():
-    assert newer_errors(stopped_by("NameError: name 'herd' is not defined"), [], 99)
+@pytest.mark.parametrize(
+    ("code", "error", "is_doubted"),
+    [
+        ("lambda heard: herd + 1", "NameError: name 'herd' is not defined", False),
+        ("class A: ...", "AttributeError: 'A' object has no attribute 'x'", False),
+        ("", "TypeError: unsupported operand type(s) for +: 'int' and 'str'", False),
+        ("isinstance(x, queue)", "NameError: name 'queue' is not defined", True),
+        ("queues = [queue()]", "NameError: name 'queue' is not defined", True),
+        ("", "AttributeError: 'list' object has no attribute 'apend'", True),
+        ("", "ModuleNotFoundError: No module named 'mth'", True),
+    ],
+)
+def test_a_python_that_the_tables_do_not_know_may_have_new_names(
+    code, error, is_doubted
+):
+    assert bool(newer_errors(stopped_by(error), [code], 99)) == is_doubted

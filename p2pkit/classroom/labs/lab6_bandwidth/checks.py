@@ -931,9 +931,10 @@ def own_run(subject: Subject, case: Case) -> Run:
         run.label(name, "lacks the latest value", "gray")
     ends_s = [*(act.at_s for act in acts[1:]), DURATION_S]
     for act, next_s in zip(acts, ends_s, strict=True):
+        station, value = act.args
         for name in run.names[: act.node] + run.names[act.node + 1 :]:
             run.label(name, "lacks the latest value", "gray", act.at_s)
-            if (at_s := heard.get((name, *act.args), next_s)) < next_s:
+            if (at_s := heard.get((name, station, value), next_s)) < next_s:
                 run.label(name, "received it", "green", at_s)
         run.label(run.names[act.node], "measured it", "orange", act.at_s)
     return run

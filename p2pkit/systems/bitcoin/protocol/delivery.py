@@ -9,7 +9,7 @@ Read next: ``node.py``.
 from __future__ import annotations
 
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from p2pkit.core import Operation, ProtocolError, RequestTimeout, brief
 from p2pkit.systems.bitcoin.protocol import messages as m
@@ -19,7 +19,6 @@ from p2pkit.systems.bitcoin.protocol.peers import Peer
 if TYPE_CHECKING:
     from p2pkit.systems.bitcoin.protocol.node import Bitcoin
 
-T = TypeVar("T")
 
 REJECT_WAIT_S = 0.5
 """Grace period for another implementation's reject, which may come after its pong."""
@@ -32,7 +31,7 @@ class DeliveryTracker:
         self.timeout_s = node.config.timeout_s
         self.pending: dict[bytes, tuple[Operation[Any], Any]] = {}
 
-    def begin(self, name: bytes, operation: Operation[T], result: T) -> None:
+    def begin[T](self, name: bytes, operation: Operation[T], result: T) -> None:
         """Finish an operation once a peer accepts the hash `name`, or none is left."""
         late = RequestTimeout(
             f"no peer has fetched {to_hex(name)} within {self.timeout_s:g} s: they "

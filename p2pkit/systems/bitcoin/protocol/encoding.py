@@ -4,11 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from hashlib import sha256
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from p2pkit.core import RemoteProtocolError
-
-T = TypeVar("T")
 
 NO_HASH = bytes(32)
 VARINT_WIDTHS = {0xFD: 2, 0xFE: 4, 0xFF: 8}
@@ -86,7 +84,9 @@ class Reader:
     def var_bytes(self) -> bytes:
         return self.take(self.varint())
 
-    def counted(self, read: Callable[[Reader], T], most: int = 2**17) -> tuple[T, ...]:
+    def counted[T](
+        self, read: Callable[[Reader], T], most: int = 2**17
+    ) -> tuple[T, ...]:
         count = self.varint()
         require(count <= most, "too-many-items")
         return tuple([read(self) for _ in range(count)])

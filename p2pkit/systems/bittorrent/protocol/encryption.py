@@ -37,7 +37,7 @@ CRYPTO_HEADER = struct.Struct("!IH")
 """The crypto method field, and the length of the padding that follows."""
 
 Cipher = Callable[[bytes], bytes]
-Steps = Generator[list[bytes], None, None]
+Steps = Generator[list[bytes]]
 
 
 class PeerStream:

@@ -87,7 +87,6 @@ class Announcer:
                     was_used = True
                     wake = completed if self._is_listed_as_leecher else asyncio.Event()
                     with suppress(TimeoutError):
-                        # Python 3.11's wait_for may swallow the cancellation by `stop`.
                         async with asyncio.timeout(wait_s):
                             await wake.wait()
                     if completed.is_set() and self._event() != "completed":

@@ -62,9 +62,7 @@ class VideoServer:
         read = partial(self._read, offset)
         return StreamedResponse(read, length, (("Content-Type", kind),))
 
-    async def _read(
-        self, offset: int, start: int, end: int
-    ) -> AsyncGenerator[bytes, None]:
+    async def _read(self, offset: int, start: int, end: int) -> AsyncGenerator[bytes]:
         reader = object()
         position = offset + start
         size = self.content.metainfo.piece_length

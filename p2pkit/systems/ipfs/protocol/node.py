@@ -8,7 +8,7 @@ Read next: ``p2pkit.systems.ipfs.gateway``, which serves HTTP clients.
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from io import BytesIO
-from typing import Any, TypeVar
+from typing import Any
 
 from p2pkit.core import Address, Contact, Edge, Joined, Operation, P2PError, Protocol
 from p2pkit.core.context import StreamContext
@@ -24,8 +24,6 @@ from p2pkit.systems.ipfs.protocol.libp2p.host import Host
 from p2pkit.systems.ipfs.protocol.libp2p.identity import Multiaddress
 from p2pkit.systems.ipfs.protocol.session import Session
 from p2pkit.systems.ipfs.protocol.wants import Wants
-
-T = TypeVar("T")
 
 
 class Ipfs(Protocol):
@@ -182,7 +180,7 @@ class Ipfs(Protocol):
             if data := answer.encode():
                 connection.send(data, has_content=bool(answer.blocks))
 
-    def _fetch(
+    def _fetch[T](
         self, verb: str, path: str, result: Callable[[Cid], T], *, is_deep: bool = True
     ) -> Operation[T]:
         self._operations += 1

@@ -10,7 +10,7 @@ Read first: ``types.py``, ``anti_entropy/node.py``.
 """
 
 from collections.abc import Iterable, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 from msgspec import MsgspecError, msgpack, structs
 
@@ -26,7 +26,6 @@ from p2pkit.systems.storage.protocol.members import require_bytes, require_type
 MAX_NAME_BYTES = 64
 MAX_VALUE_BYTES = 256
 
-T = TypeVar("T")
 Delta = t.Totals | t.Tag | t.Assignment
 TYPES = {t.Totals: t.PNCounter, t.Tag: t.ORSet, t.Assignment: t.LWWRegister}
 decode = msgpack.Decoder(tuple[bytes, Delta]).decode
@@ -147,7 +146,7 @@ class Crdt(Protocol):
         self.gossip.restore(saved)
         self._apply(self.gossip.store.current)
 
-    def _find(self, kind: type[T], name: bytes) -> T:
+    def _find[T](self, kind: type[T], name: bytes) -> T:
         name = require_bytes("a name", name, MAX_NAME_BYTES)
         return self.objects.get((kind, name)) or kind()
 

@@ -35,7 +35,7 @@ from p2pkit.core import (
 )
 from p2pkit.core.tasks import Tasks
 from p2pkit.protocols.hashing import Ring
-from p2pkit.systems.storage.protocol.tasks import T, gather, start
+from p2pkit.systems.storage.protocol.tasks import gather, start
 
 MAX_MESSAGE_BYTES = 65_000
 MAX_MEMBERS = 1000
@@ -337,7 +337,7 @@ class Member(Protocol):
         if self._timer is not None:
             self._timer.cancel()
 
-    def _start_operation(
+    def _start_operation[T](
         self, verb: str, work: Callable[[], Awaitable[T]]
     ) -> Operation[T]:
         """Start an operation's work, and emit an event when it ends."""

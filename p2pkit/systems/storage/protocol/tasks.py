@@ -5,15 +5,13 @@ may have changed after each ``await``.
 """
 
 from collections.abc import Awaitable, Callable, Iterable
-from typing import Any, TypeVar
+from typing import Any
 
 from p2pkit.core import Operation, P2PError
 from p2pkit.core.tasks import Tasks
 
-T = TypeVar("T")
 
-
-def start(tasks: Tasks, work: Callable[[], Awaitable[T]], verb: str) -> Operation[T]:
+def start[T](tasks: Tasks, work: Callable[[], Awaitable[T]], verb: str) -> Operation[T]:
     """Start work whose `P2PError` is its outcome, and does not crash the node."""
     operation: Operation[T] = Operation(verb)
 
@@ -65,7 +63,7 @@ def gather(
     return operation
 
 
-async def run_pooled(
+async def run_pooled[T](
     tasks: Tasks, run: Callable[[T], Awaitable[Any]], items: Iterable[T], at_once: int
 ) -> None:
     """Await `run` for each item, at most `at_once` at a time."""
