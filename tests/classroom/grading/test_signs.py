@@ -126,7 +126,7 @@ def test_doubts_only_what_a_newer_python_explains(code, error, is_doubted):
 @pytest.mark.parametrize(
     ("code", "error", "is_doubted"),
     [
-        ("lambda heard: herd + 1", "NameError: name 'herd' is not defined", False),
+        ("max(heard, herd) + 1", "NameError: name 'herd' is not defined", False),
         ("class A: ...", "AttributeError: 'A' object has no attribute 'x'", False),
         ("", "TypeError: unsupported operand type(s) for +: 'int' and 'str'", False),
         ("isinstance(x, queue)", "NameError: name 'queue' is not defined", True),
