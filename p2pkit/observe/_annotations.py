@@ -19,7 +19,8 @@ def _resolve(hint: Any, module: dict[str, Any], owner: Any) -> Any:
     """Evaluate one annotation; a name that only checkers import is `Unresolved`."""
     holder = type("Holder", (), {"__annotations__": {"hint": hint}})
     missing: dict[str, Any] = {}
-    parameters = {one.__name__: one for one in getattr(owner, "__type_params__", ())}
+    own = getattr(owner, "__type_params__", ())
+    parameters = {parameter.__name__: parameter for parameter in own}
     names: Any = ChainMap(missing, parameters, module)
     while True:
         try:

@@ -2,6 +2,7 @@
 
 import asyncio
 import socket
+from contextlib import closing, suppress
 
 import pytest
 
@@ -14,7 +15,11 @@ class Waiter(Script):
     async def start(self, peers):
         await super().start(peers)
         self.retry = None
-        self.server = await asyncio.start_server(lambda r, w: r.read(), port=9000)
+        self.server = await asyncio.start_server(self.listen, port=9000)
+
+    async def listen(self, reader, writer):
+        with closing(writer), suppress(OSError):
+            await reader.read()
 
     async def wait(self, is_enabled):
         reader, writer = await asyncio.open_connection(self.peer, 9000)
@@ -27,6 +32,8 @@ class Waiter(Script):
             await reader.read(1)
         except OSError as error:
             self.log.append(type(error).__name__)
+        finally:
+            writer.close()
 
     async def arm(self):
         self.retry = asyncio.get_running_loop().call_later(1, int)

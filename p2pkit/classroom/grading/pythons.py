@@ -114,11 +114,7 @@ def _is_in_every_python(
     if missing is None:
         return bool(IN_EVERY_PYTHON.search(error))
     if name := missing["name"]:
-        # Since 3.14, an annotation may name what is not defined yet.
-        may_exist = rf"from (?!p2pkit)\S+ import \*|(->|\w *:)[^=\n(]*\b{name}\b(?!\()"
-        if NEW_NAMES.fullmatch(name) or re.search(may_exist, code):
-            return False
-        return is_known or _is_misspelled(name, code)
+        return not _may_exist(name, code) and (is_known or _is_misspelled(name, code))
     module = missing["module"] or missing["source"] or missing["package"]
     owner = module or missing["type"] or missing["function"]
     member = missing["imported"] or missing["member"] or missing["attribute"]
@@ -131,6 +127,13 @@ def _is_in_every_python(
         is_standard = top in sys.stdlib_module_names or NEW_NAMES.fullmatch(top)
         return is_known and not is_standard
     return owner in lab_names or bool(re.search(rf"\b(class|def) {owner}\b", code))
+
+
+def _may_exist(name: str, code: str) -> bool:
+    """Return whether a name is new, may be imported by a star, or is an annotation."""
+    # Since 3.14, an annotation may name what is not defined yet.
+    uses = rf"from (?!p2pkit)\S+ import \*|(->|\w *:)[^=\n(]*\b{name}\b(?!\()"
+    return bool(NEW_NAMES.fullmatch(name) or re.search(uses, code))
 
 
 def _is_misspelled(name: str, code: str) -> bool:

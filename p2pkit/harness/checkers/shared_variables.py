@@ -176,7 +176,8 @@ def _variables(owner: Any, digester: _Digester) -> Iterator[tuple[str, Any]]:
         digester.owners += [(base, "") for base in owner.__bases__]
         for name, value in list(vars(owner).items()):
             is_pythons = name.startswith("_") and name.endswith("_")  # as of an enum
-            if not is_pythons or isinstance(value, _WRAPPERS):
+            is_method = isinstance(value, _WRAPPERS) and name != "__annotate_func__"
+            if is_method or not is_pythons:
                 yield f"{owner.__name__}.{name}", value
 
 

@@ -315,8 +315,8 @@ def _links(
         return tuple(chosen), len(chosen)
     links = tuple(graph.edges)
     # A live scene has only the degrees of a large complete graph.
-    quantities = (node.get("quantities", {}) for node in graph.nodes.values())
-    stated = int(sum(one.get("degree", 0) for one in quantities))
+    degrees = (node.get("quantities", {}) for node in graph.nodes.values())
+    stated = int(sum(quantities.get("degree", 0) for quantities in degrees))
     return links, len(links) or stated
 
 

@@ -162,12 +162,12 @@ def test_forged_messages_do_not_corrupt_a_live_ring(data):
     ring.settle()
     honest = {name: node.me for name, node in enumerate(ring.nodes)}
     before = ring.snapshot(details=True)
-    for _ in range(data.draw(st.integers(1, 25), "how many")):
-        message = data.draw(forged, "message")
-        victim = honest[data.draw(st.integers(0, 9), "victim")]
-        source = data.draw(st.integers(0, 20), "source")
+    for _ in range(data.draw(st.integers(1, 25), label="how many")):
+        message = data.draw(forged, label="message")
+        victim = honest[data.draw(st.integers(0, 9), label="victim")]
+        source = data.draw(st.integers(0, 20), label="source")
         as_if = (f"127.1.0.{source}", 6881)  # also the addresses of members
-        claim = data.draw(st.sampled_from(["as is", "hash", "to"]), "claim")
+        claim = data.draw(st.sampled_from(["as is", "hash", "to"]), label="claim")
         message = _with_plausible_ids(message, claim, as_if, victim)
         data_bytes = Chord.codec.encode(message)
         ring.sim.scheduler.deliver_at(
