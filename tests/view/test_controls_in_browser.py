@@ -166,7 +166,7 @@ def test_partition_heal_and_link_fault_controls(visitor, cluster, view):
     for label, said in [
         ("Packet loss", "1%"),
         ("Latency", "15 ms"),
-        ("Churn", "1 nodes"),
+        ("Churn", "1 node a minute"),
     ]:
         visitor.tab.get_by_label(label, exact=True).press("ArrowRight")
         visitor.wait_for(".p2p-status", said)

@@ -250,6 +250,7 @@ def test_the_reader_answers_kills_and_acts_in_the_guides_picture(visitor):
         go_to_the_end(visitor)
 
         before = visitor.evaluate(PICTURE)
+        before["n06"][-1] = "#1fa67a"  # the guide's green ring becomes a fill
         visitor.click("All controls")
         visitor.wait_for(".p2p-history", "n02 crashes")
         now = f"JSON.stringify(({PICTURE})(view))"
