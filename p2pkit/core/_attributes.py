@@ -80,7 +80,7 @@ _MACHINERY_MODULES = (
     "_thread.", "socket.", "ssl.", "logging.", "random.", "numpy.random.",
     "functools.", "contextlib.", "weakref.", "p2pkit.classroom.sandbox.",
 )  # fmt: skip
-_TEXT_CLASSES = ("uuid.", "pathlib.", "ipaddress.", "re.Pattern")
+_TEXT_CLASSES = ("uuid.", "pathlib.", "ipaddress.", "re.Pattern", "builtins.sentinel")
 _ARRAY_CLASSES = ("numpy.ndarray", "numpy.generic")
 _QUEUE_CLASSES = ("queue.Queue", "asyncio.queues.Queue")
 

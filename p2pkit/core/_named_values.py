@@ -1,6 +1,7 @@
 """The values that code reaches by name: globals, closures and class attributes."""
 
 import sys
+import types
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from functools import cache, lru_cache
@@ -11,6 +12,17 @@ from typing import Any
 from p2pkit.core._attributes import SCALARS, form_of, unpack
 from p2pkit.core._user_code import is_library_module
 from p2pkit.core.task_methods import nested_code
+
+_LAZY_IMPORT: Any = getattr(types, "LazyImportType", None)  # since Python 3.15
+
+
+def resolve_lazy_imports(function: FunctionType) -> None:
+    """Import what a function names, as its first call would."""
+    scope = function.__globals__
+    for name in sorted(names_in(function) & scope.keys()):
+        if type(scope[name]) is _LAZY_IMPORT:
+            with suppress(ImportError):  # the line that needs it raises this again
+                scope[name] = scope[name].resolve()
 
 
 def names_in(function: FunctionType) -> set[str]:
@@ -41,6 +53,7 @@ def variables_used_by(
 
     `imported` names the modules that it imports when it runs.
     """
+    resolve_lazy_imports(function)
     code = function.__code__
     scope = function.__globals__
     outer = {name: scope[name] for name in _global_names(code) if name in scope}

@@ -252,6 +252,22 @@ def test_type_aliases_reach_the_hosts(kernel):
     assert echoed == [((b"a", b"b"), [1, [2]], 3)] * 2
 
 
+@pytest.mark.skipif(sys.version_info < (3, 15), reason="no lazy import or sentinel")
+def test_lazy_imports_and_sentinels_reach_the_hosts(kernel):
+    kernel.run("""
+        lazy import colorsys
+        lazy from statistics import median_low
+        NOTHING = sentinel("NOTHING")
+        class Modern(Quiet):
+            last = NOTHING
+            def compute(self, value=NOTHING):
+                is_same = value is self.last is NOTHING
+                return is_same, median_low([1, 2]), colorsys.rgb_to_hsv(0, 0, 1)[2]
+    """)
+
+    assert kernel.value("ask(Modern, 'compute')") == [(True, 1, 1)] * 2
+
+
 def test_what_a_node_prints_or_displays_appears_in_the_cell(kernel):
     printed = kernel.run("""
         class Loud(Quiet):

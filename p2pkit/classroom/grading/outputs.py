@@ -7,7 +7,6 @@ they are rewritten repeatedly, but for no more than a small share of the time.
 import csv
 import errno
 import os
-import stat
 import time
 from collections.abc import Sequence
 from contextlib import suppress
@@ -185,7 +184,7 @@ class Outputs:
         path = self.path / name
         self._written.add(path)
         self.unwritten.pop(path, None)
-        if os.path.isfile(path) and not path.stat().st_mode & stat.S_IWUSR:
+        if os.path.isfile(path) and not os.access(path, os.W_OK):
             self.unwritten[path] = PermissionError(errno.EACCES, "it is read-only")
             return
         try:

@@ -14,8 +14,8 @@ from p2pkit.classroom.grading.syntax import python_of
 NEWEST_MINOR = 15
 """The tables below have the additions of Python 3.12 up to this version."""
 
-MIN_SIMILARITY = 0.85
-"""That of a name of four letters to one with a letter more."""
+MIN_SIMILARITY = 0.75
+"""That of `slef` to `self`."""
 
 NEW_NAMES = re.compile(
     r"PythonFinalizationError|ImportCycleError|frozendict|sentinel"
@@ -125,7 +125,7 @@ def _is_in_every_python(
     if module:
         top = module.partition(".")[0]
         is_standard = top in sys.stdlib_module_names or NEW_NAMES.fullmatch(top)
-        return is_known and not is_standard
+        return top == "p2pkit" or (is_known and not is_standard)
     return owner in lab_names or bool(re.search(rf"\b(class|def) {owner}\b", code))
 
 
@@ -144,7 +144,8 @@ def _is_misspelled(name: str, code: str) -> bool:
     is_called = re.search(rf"\b{name} *\(", code)
     others = set(re.findall(r"\w+", code)) - {name}
     is_similar = difflib.get_close_matches(name, others, cutoff=MIN_SIMILARITY)
-    return name.islower() and not is_called and bool(is_similar)
+    is_class = not (name.islower() or name.isupper())
+    return bool(is_similar) and not (is_called or is_class)
 
 
 def _syntax_error(cell: str) -> SyntaxError | None:

@@ -47,7 +47,7 @@ from p2pkit.cluster.processes.wrappers import (
 )
 from p2pkit.core import Id
 from p2pkit.core._inspect import get_annotations
-from p2pkit.core._named_values import names_in
+from p2pkit.core._named_values import names_in, resolve_lazy_imports
 from p2pkit.core._sources import source_of
 from p2pkit.core._user_code import is_user_module
 from p2pkit.observe import _library_objects
@@ -55,6 +55,7 @@ from p2pkit.observe._library_objects import is_global
 from p2pkit.observe.values import ATOMIC_TYPES, struct_reducer
 from p2pkit.protocols.registry import package_of
 
+_SENTINEL = getattr(builtins, "sentinel", None)  # since Python 3.15
 _CODE_TYPES = type, FunctionType, ModuleType, *WRAPPER_TYPES
 _SCALAR_TYPES = ATOMIC_TYPES | {Id}
 _registry_lock = threading.RLock()
@@ -371,6 +372,8 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
         self._instance_types.add(kind)
         if name := generators.global_name(value) or interpreter.stream_name(value):
             return pkgutil.resolve_name, (name,)
+        if kind is _SENTINEL and not self._is_library_constant(value):
+            return functools.partial(kind, repr=repr(value)), (value.__name__,)
         reduce_resource = resources.reducer_of(kind)
         if reduce_resource and (self._is_setup or self.uses.copies):
             return reduce_resource(value)
@@ -384,6 +387,9 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
         elif reducer is None and not is_generator and not reduce_resource:
             self._ordinary_types.add(kind)
         return reducer(value) if reducer else NotImplemented
+
+    def _is_library_constant(self, value: Any) -> bool:
+        return is_global(value) and not self.uses.is_copied(value.__module__)
 
     def _reduce_library_object(self, value: Any) -> classes.ReduceTuple | None:
         if self._copying:  # what a copy holds is copied, but keeps its class
@@ -415,6 +421,8 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
             self.uses.copy_of(forced)
             if is_global(value):  # so that the receiver can pickle it by name
                 self.uses.needed[forced].add(value.__qualname__.partition(".")[0])
+        if forced and isinstance(value, FunctionType):
+            resolve_lazy_imports(value)
         scope = self.uses.scope_of(value)
         with _by_value(module):
             try:

@@ -16,7 +16,7 @@ import msgspec
 
 from p2pkit.cluster.processes import classes, generators, modules, variables, wrappers
 from p2pkit.core._inspect import get_annotations
-from p2pkit.core._named_values import names_in
+from p2pkit.core._named_values import names_in, resolve_lazy_imports
 from p2pkit.core._user_code import is_library_module, is_user_module
 from p2pkit.observe._library_objects import is_global
 
@@ -108,6 +108,7 @@ def _globals_of(function: FunctionType) -> list[tuple[str, Any]]:
     home = str(scope.get("__name__"))
     if is_library_module(home):
         return []
+    resolve_lazy_imports(function)
     names = names_in(function)
     if is_user_module(home):
         if names & {"globals", "eval", "exec"}:

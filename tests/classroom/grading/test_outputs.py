@@ -20,6 +20,11 @@ needs_modes = pytest.mark.skipif(os.name != "posix", reason="needs permission bi
 TABLES = ["grades.csv", "grades.json", "term.csv", f"import/{SLUG}.csv"]
 
 
+def access_without_root(path, mode, access=os.access, **options):
+    is_writable = os.path.exists(path) and os.stat(path).st_mode & stat.S_IWUSR
+    return access(path, mode, **options) and bool(is_writable or not mode & os.W_OK)
+
+
 def hold_open(patch, name):
     """Refuse to replace or remove a file, as Windows does while it is open."""
 
@@ -54,10 +59,11 @@ def test_an_open_file_leaves_no_other_with_old_points(course, monkeypatch, held)
     assert "cannot update" not in course.read("report.txt")
 
 
-def test_a_read_only_table_is_kept_and_reported(course):
+def test_a_read_only_table_is_kept_and_reported(course, monkeypatch):
     course.grade(upload(course, "ada/", 83))
     course.write("o.csv", f"student,lab,points\nada,{SLUG},57\n")
     Path("grades/grades.csv").chmod(0o400)
+    monkeypatch.setattr(os, "access", access_without_root)
 
     printed = course.grade("--overrides", "o.csv", status=1)
 

@@ -117,6 +117,14 @@ def test_a_program_that_shares_no_state_holds(name):
     assert play(HARMLESS[name]).holds
 
 
+@pytest.mark.skipif(sys.version_info < (3, 15), reason="no lazy import")
+def test_a_lazy_import_shares_nothing():
+    names = {"__name__": __name__}
+    exec("lazy from statistics import mean\nhook = lambda node, x: mean([1])", names)
+
+    assert play(names["hook"]).holds
+
+
 def test_a_first_import_inside_a_method_shares_nothing(tmp_path, monkeypatch):
     def hook(node, value):
         from late_helper import LIMIT, double
