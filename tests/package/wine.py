@@ -84,6 +84,13 @@ class Wine:
         create = ["micromamba", "create", "-qy", "--no-pyc", "-c", "conda-forge"]
         target = ["--platform", "win-64", "-p", self.drive / "Python"]
         run(*create, *target, f"python={PYTHON_VERSION}", CONDA_OVERRIDE_WIN="10")
+        # Wine 8 lacks CopyFile2; without it, shutil copies by itself.
+        module = self.drive / "Python/Lib/shutil.py"
+        source = module.read_bytes()
+        module.unlink()  # it is a hard link into micromamba's cache
+        module.write_bytes(source.replace(b'hasattr(_winapi, "CopyFile2")', b"False"))
+        # Its WMI is incomplete; without the module, platform asks the registry.
+        (self.drive / "Python/DLLs/_wmi.pyd").unlink()
 
     def download_wheels(self, uv) -> None:
         """Put into ``C:\\wheels`` what pip would fetch, since Wine has no network."""
