@@ -15,7 +15,7 @@ NEWEST_MINOR = 15
 """The tables below have the additions of Python 3.12 up to this version."""
 
 MIN_SIMILARITY = 0.75
-"""That of `slef` to `self`."""
+"""That of a name of four letters to the same with two neighbors swapped."""
 
 NEW_NAMES = re.compile(
     r"PythonFinalizationError|ImportCycleError|frozendict|sentinel"
@@ -123,10 +123,15 @@ def _is_in_every_python(
         is_new = member in NEW_MEMBERS.get(owner, "").split()
         return is_known and not (is_special or is_new)
     if module:
-        top = module.partition(".")[0]
-        is_standard = top in sys.stdlib_module_names or NEW_NAMES.fullmatch(top)
-        return top == "p2pkit" or (is_known and not is_standard)
+        return _is_not_pythons(module, is_known=is_known)
     return owner in lab_names or bool(re.search(rf"\b(class|def) {owner}\b", code))
+
+
+def _is_not_pythons(module: str, *, is_known: bool) -> bool:
+    """Return whether a module is certainly outside a Python's standard library."""
+    top = module.partition(".")[0]
+    is_standard = top in sys.stdlib_module_names or NEW_NAMES.fullmatch(top)
+    return top == "p2pkit" or (is_known and not is_standard)
 
 
 def _may_exist(name: str, code: str) -> bool:

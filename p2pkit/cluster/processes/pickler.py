@@ -372,8 +372,8 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
         self._instance_types.add(kind)
         if name := generators.global_name(value) or interpreter.stream_name(value):
             return pkgutil.resolve_name, (name,)
-        if kind is _SENTINEL and not self._is_library_constant(value):
-            return functools.partial(kind, repr=repr(value)), (value.__name__,)
+        if kind is _SENTINEL:
+            return self._reduce_sentinel(value)
         reduce_resource = resources.reducer_of(kind)
         if reduce_resource and (self._is_setup or self.uses.copies):
             return reduce_resource(value)
@@ -388,8 +388,11 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
             self._ordinary_types.add(kind)
         return reducer(value) if reducer else NotImplemented
 
-    def _is_library_constant(self, value: Any) -> bool:
-        return is_global(value) and not self.uses.is_copied(value.__module__)
+    def _reduce_sentinel(self, value: Any) -> Any:
+        """Reduce a library's sentinel to its name, and make the user's anew."""
+        if is_global(value) and not self.uses.is_copied(value.__module__):
+            return NotImplemented
+        return functools.partial(type(value), repr=repr(value)), (value.__name__,)
 
     def _reduce_library_object(self, value: Any) -> classes.ReduceTuple | None:
         if self._copying:  # what a copy holds is copied, but keeps its class
