@@ -55,7 +55,7 @@ from p2pkit.observe._library_objects import is_global
 from p2pkit.observe.values import ATOMIC_TYPES, struct_reducer
 from p2pkit.protocols.registry import package_of
 
-_SENTINEL = getattr(builtins, "sentinel", None)  # since Python 3.15
+_SENTINEL: Any = getattr(builtins, "sentinel", None)  # since Python 3.15
 _CODE_TYPES = type, FunctionType, ModuleType, *WRAPPER_TYPES
 _SCALAR_TYPES = ATOMIC_TYPES | {Id}
 _registry_lock = threading.RLock()
@@ -392,7 +392,7 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
         """Reduce a library's sentinel to its name, and make the user's anew."""
         if is_global(value) and not self.uses.is_copied(value.__module__):
             return NotImplemented
-        return functools.partial(type(value), repr=repr(value)), (value.__name__,)
+        return functools.partial(_SENTINEL, repr=repr(value)), (value.__name__,)
 
     def _reduce_library_object(self, value: Any) -> classes.ReduceTuple | None:
         if self._copying:  # what a copy holds is copied, but keeps its class
