@@ -28,8 +28,9 @@ class Seen(Recent[bytes, bytes]):
 
     def next_nonce(self) -> bytes:
         """Return the nonce for our next message."""
-        last: int = self._last or int.from_bytes(self.ctx.rng.randbytes(NONCE_BYTES))
-        self._last = (last + 1) % (1 << 8 * NONCE_BYTES)
+        count: int = 256**NONCE_BYTES
+        last = self._last or int.from_bytes(self.ctx.rng.randbytes(NONCE_BYTES))
+        self._last = (last + 1) % count
         return self._last.to_bytes(NONCE_BYTES)
 
     def add(self, number: bytes, nonce: bytes) -> None:
