@@ -4,8 +4,6 @@ Each runs in a separate process, one after the other, so none warms another's ca
 Their JSON lines are forwarded; lines with a ``figure`` make up the table.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import subprocess

@@ -6,8 +6,6 @@ has no asyncio sockets, so it runs only the program without a network. The teste
 turns, and the result is the median CPU time of a round.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import time

@@ -1,7 +1,5 @@
 """The attack matrix: how long the whole command takes, as a user runs it."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

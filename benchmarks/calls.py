@@ -4,8 +4,6 @@ Run as ``python -m benchmarks.calls``. It times gets among 32 Kademlia nodes wit
 without a measured block, in alternating runs, on both backends.
 """
 
-from __future__ import annotations
-
 import contextlib
 import io
 import statistics

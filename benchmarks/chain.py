@@ -1,7 +1,5 @@
 """Block propagation through a large overlay in virtual time."""
 
-from __future__ import annotations
-
 import argparse
 import time
 

@@ -5,8 +5,6 @@ virtual time: in the first, nodes are killed and restarted while others store va
 after the second, each value must be found. Seeds run on two cores.
 """
 
-from __future__ import annotations
-
 import os
 import time
 from typing import Any

@@ -9,8 +9,6 @@ or one in a ``loop``.
 ``captured`` leaves out the time to start and end the capture.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

@@ -5,8 +5,6 @@ resident memory, including pages shared with the supervisor. Memory per node com
 the difference in private pages between a full host and one with a single node.
 """
 
-from __future__ import annotations
-
 import argparse
 import random
 import statistics

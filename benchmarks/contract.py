@@ -4,8 +4,6 @@ Prints each failing run with the command that repeats it, and then the table of
 ``docs/contract.md``.
 """
 
-from __future__ import annotations
-
 import argparse
 import logging
 import sys

@@ -5,8 +5,6 @@ Each run has its own process. Times are CPU time, from creating the cluster unti
 `wait_ready` returns. The experiment is such a start and one lookup for each node.
 """
 
-from __future__ import annotations
-
 import argparse
 from concurrent.futures import ProcessPoolExecutor
 from random import Random

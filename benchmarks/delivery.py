@@ -1,7 +1,5 @@
 """Live streaming and software rollouts in virtual time; name parts to select them."""
 
-from __future__ import annotations
-
 import argparse
 from statistics import mean
 

@@ -7,8 +7,6 @@ is the growth of the process from after its imports until all nodes are up, so i
 meaningless for ``ours_in_two``, whose nodes run in two other processes.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

@@ -5,8 +5,6 @@ threads of their own and call back. Each is driven in the way that costs it leas
 that what is measured is the DHT and not the bridge to it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import logging

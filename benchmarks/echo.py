@@ -1,7 +1,5 @@
 """A ping protocol for measuring drivers: a few bytes out, the same bytes back."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterable, Sequence
 from typing import Any

@@ -5,8 +5,6 @@ measurement has a process of its own, and counts CPU time and memory beyond its 
 The comparison with SimPy needs ``pip install simpy``.
 """
 
-from __future__ import annotations
-
 import argparse
 import resource
 import statistics

@@ -10,8 +10,6 @@ A smaller class gives an estimate in less time: ``python -m benchmarks.grading 3
 grades thirty students with the same mix, and ``0`` times only the three solutions.
 """
 
-from __future__ import annotations
-
 import ctypes
 import json
 import os

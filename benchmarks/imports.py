@@ -4,8 +4,6 @@ Medians over fresh processes; the first is not counted, because it fills the fil
 The start-up time of a bare interpreter is reported for comparison.
 """
 
-from __future__ import annotations
-
 import statistics
 import subprocess
 import sys

@@ -4,8 +4,6 @@ A transfer is a whole command, from its start to the file on disk: ``ipfs get`` 
 daemon that is connected already, or ``p2pkit get``, which starts Python and connects.
 """
 
-from __future__ import annotations
-
 import json
 import sys
 import tempfile

@@ -5,8 +5,6 @@ with 20 synthetic batches of marks per second and four edges per node. For a clu
 real processes, lag runs from sending a message to the frame that shows it.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import statistics

@@ -4,8 +4,6 @@ One node of a ready cluster puts values, and another gets them. Times are virtua
 they do not depend on the machine. Each release is taken from git and runs this file.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import logging

@@ -8,8 +8,6 @@ node that joins or leaves during the lookup may be included or not. The baseline
 fixed timers and the same seeds.
 """
 
-from __future__ import annotations
-
 import argparse
 import random
 from statistics import fmean, median, quantiles

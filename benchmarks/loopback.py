@@ -4,8 +4,6 @@ In a network namespace that has only ``lo``, the kernel's counters include only 
 benchmark's traffic, and no client can reach the Internet.
 """
 
-from __future__ import annotations
-
 import ctypes
 import fcntl
 import os
@@ -28,7 +26,7 @@ def enter_own_loopback() -> bool:
     """
     try:
         unshare = ctypes.CDLL(None, use_errno=True).unshare
-    except (AttributeError, OSError):
+    except AttributeError, OSError:
         return False
     if unshare(CLONE_NEWNET) and unshare(CLONE_NEWUSER | CLONE_NEWNET):
         return False

@@ -1,7 +1,5 @@
 """A DHT across the machines of a rack: lookups, a killed worker, and cleanup."""
 
-from __future__ import annotations
-
 import argparse
 import random
 import time

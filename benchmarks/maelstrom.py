@@ -4,8 +4,6 @@ The nodes gossip over the grid every 50 ms. Processor time is that of the harnes
 over the time of the run, so a share below 1 means that it keeps up.
 """
 
-from __future__ import annotations
-
 import sys
 import tempfile
 import time

@@ -4,8 +4,6 @@ Rings have up to five positions and up to three joins and failures. These cases 
 slow for the tests. A layout that hits the state limit is reported as such.
 """
 
-from __future__ import annotations
-
 import argparse
 import time
 

@@ -12,8 +12,6 @@ Another program's capture does not name its protocol. A packet then gets the one
 take about as long as that table.
 """
 
-from __future__ import annotations
-
 import itertools
 import json
 import random

@@ -6,8 +6,6 @@ timestamps. Reading is timed from opening the file to the finished table, includ
 message types and matching each reply to its request.
 """
 
-from __future__ import annotations
-
 import random
 import statistics
 import struct

@@ -4,8 +4,6 @@ Run as ``python -m benchmarks pictures``. Reports the median CPU time of five ru
 which is what a user waits on an otherwise idle machine.
 """
 
-from __future__ import annotations
-
 import statistics
 import tempfile
 import time

@@ -9,8 +9,6 @@ only the first result: the time until the page has the picture and the verdict o
 that is requested at once.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import subprocess

@@ -1,7 +1,5 @@
 """How long `wait_ready` takes on sockets after kills, restarts and a partition."""
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Iterator
 from contextlib import suppress

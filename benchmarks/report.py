@@ -1,7 +1,5 @@
 """How benchmarks report: JSON lines for programs, tables for people."""
 
-from __future__ import annotations
-
 import json
 import sys
 from collections.abc import Callable, Iterable, Sequence

@@ -4,8 +4,6 @@ A rewind repeats the run from its seed, so the time grows with the moment chosen
 processor time, from the command to the message that redraws the page.
 """
 
-from __future__ import annotations
-
 import sys
 import time
 

@@ -3,8 +3,6 @@
 Run as ``python -m benchmarks.routers [virtual | sockets]``.
 """
 
-from __future__ import annotations
-
 import sys
 import time
 from typing import Any

@@ -6,8 +6,6 @@ nodes' first refresh is postponed, since its messages would count as those of th
 ``--look-around-s 15`` includes it.
 """
 
-from __future__ import annotations
-
 import argparse
 import resource
 import sys

@@ -6,8 +6,6 @@ register class through the same calls and crashes, on their own simulated networ
 check the same history. They alternate, to even out other load on the machine.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import time

@@ -6,8 +6,6 @@ with an empty cache. The time is taken in the kernel, from setting the sliders u
 plot is replaced. ``python -m benchmarks.sliders 07_chord`` measures that lecture.
 """
 
-from __future__ import annotations
-
 import json
 import sys
 import threading

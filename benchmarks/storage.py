@@ -1,7 +1,5 @@
 """Storage: coding speed, availability against theory, and costs of repairs and puts."""
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import random

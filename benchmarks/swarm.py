@@ -8,8 +8,6 @@ verifies every hash. Only the ratios are meaningful.
 Run it with ``python -m benchmarks.swarm [--leechers N] [--megabytes N] [--rounds N]``.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import os

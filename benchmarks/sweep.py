@@ -1,7 +1,5 @@
 """A sweep of 40 cells of one processor second each: two workers, and the cache."""
 
-from __future__ import annotations
-
 import tempfile
 import time
 from typing import Any

@@ -1,7 +1,5 @@
 """A fake cluster that generates marks at a fixed rate, to benchmark the view alone."""
 
-from __future__ import annotations
-
 import random
 import threading
 import time

@@ -5,8 +5,6 @@ without the addition that should explain the difference. ``--write`` replaces th
 tables, not the sentences around them.
 """
 
-from __future__ import annotations
-
 import argparse
 import logging
 import sys

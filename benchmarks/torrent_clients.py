@@ -8,8 +8,6 @@ They pin old libraries, and need a separate environment::
     python -m benchmarks.torrent_clients rivals/bin/python
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import subprocess

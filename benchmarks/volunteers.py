@@ -1,7 +1,5 @@
 """Volunteer computing: error rate and cost per validation rule, churn, and Dask."""
 
-from __future__ import annotations
-
 import argparse
 import time
 

@@ -6,8 +6,6 @@ compared with the adjacent ones, and the median is reported. The feeds must repo
 nodes and their messages, since an empty feed would cost nothing.
 """
 
-from __future__ import annotations
-
 import operator
 import statistics
 import threading

@@ -5,8 +5,6 @@
 skips no frames.
 """
 
-from __future__ import annotations
-
 import argparse
 import io
 import re

@@ -26,7 +26,7 @@ def commit(root: Path = Path(__file__).parents[1]) -> str:
         if b'\nname = "p2pkit"' not in (root / "pyproject.toml").read_bytes():
             return "unknown"
         done = subprocess.run(git, cwd=root, env=env, capture_output=True, check=True)
-    except (OSError, subprocess.CalledProcessError):
+    except OSError, subprocess.CalledProcessError:
         return "unknown"
     head, *lines = done.stdout.decode(errors="replace").split("\0")
     is_modified = any(line.startswith(("1 ", "2 ", "u ", *SHIPPED)) for line in lines)

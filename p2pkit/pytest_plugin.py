@@ -5,8 +5,6 @@ that do not use it. So it imports nothing until it is used, claims no general na
 an option, and needs only pytest 6 and pluggy 1.0.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import sys

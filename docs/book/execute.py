@@ -5,8 +5,6 @@ page: the tests call ``python -m docs.book.execute LECTURE``. Without an argumen
 result is reused while its lecture and the package are unchanged.
 """
 
-from __future__ import annotations
-
 import multiprocessing
 import os
 import sys

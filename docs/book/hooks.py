@@ -1,7 +1,5 @@
 """mkdocs hooks that add the lectures, labs, gallery, reference and playground."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

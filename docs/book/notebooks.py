@@ -1,7 +1,5 @@
 """Convert a notebook to plain Markdown, with its pictures as files."""
 
-from __future__ import annotations
-
 import re
 from base64 import b64decode
 from dataclasses import dataclass, field

@@ -4,8 +4,6 @@ It needs npm and the package index once; the downloads are kept. With ``--option
 their absence leaves the playground out, unless P2PKIT_REQUIRE_PLAYGROUND is set.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

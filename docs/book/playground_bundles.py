@@ -1,7 +1,5 @@
 """The bundles from which the playground's worker starts Python."""
 
-from __future__ import annotations
-
 import gzip
 import json
 import re

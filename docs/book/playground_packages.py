@@ -1,7 +1,5 @@
 """The playground's packages: npm's, the browser's wheels, and their licenses."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

@@ -1,7 +1,5 @@
 """The reference pages: every public name and every command."""
 
-from __future__ import annotations
-
 import inspect
 import re
 from collections.abc import Iterator, Mapping

@@ -1,7 +1,5 @@
 """The scenes of the gallery and the guides, each as a page that needs no server."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from p2pkit import watch

@@ -389,7 +389,7 @@ class _Output(io.TextIOBase):
         self.renew()
 
     @classmethod
-    def discarding(cls) -> "_Output":
+    def discarding(cls) -> _Output:
         return cls(lambda _: None)
 
     def renew(self) -> None:

@@ -192,7 +192,7 @@ def definition_line(text: str) -> int | None:
     """
     try:
         tree = ast.parse("".join(linecache.getlines(FILE)))
-    except (SyntaxError, ValueError):
+    except SyntaxError, ValueError:
         return None
     classes = [node for node in tree.body if isinstance(node, ast.ClassDef)]
     for kind in reversed(classes):

@@ -68,7 +68,7 @@ class Voter(AsyncioNode):
                 line = await reader.readline()
                 writer.close()
                 return json.loads(line)
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return fields["term"], False
 
 

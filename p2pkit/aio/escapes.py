@@ -1,7 +1,5 @@
 """Track which node's code is running, and refuse calls that escape the simulation."""
 
-from __future__ import annotations
-
 import linecache
 import os
 import sys

@@ -5,8 +5,6 @@ If it sleeps, its worker stays busy and its result comes later.
 An executor does not run its initializer, and its shutdown does not wait for calls.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from collections import deque

@@ -1,7 +1,5 @@
 """The network stack of one simulated host: its address, ports and outgoing packets."""
 
-from __future__ import annotations
-
 import errno
 import socket
 from functools import lru_cache

@@ -10,8 +10,6 @@ folder is removed.
 # Overrides take any arguments, where typeshed ties them to the callback's.
 # mypy: disable-error-code="override, assignment"
 
-from __future__ import annotations
-
 import asyncio
 import ctypes
 import errno

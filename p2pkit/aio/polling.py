@@ -3,8 +3,6 @@
 Connection pools use them to check whether an idle connection was closed.
 """
 
-from __future__ import annotations
-
 import errno
 import select
 from typing import TYPE_CHECKING, Any

@@ -8,8 +8,6 @@ library has stored (msgspec's ``default_factory=time.time``), process ids, the t
 files, and the order of a set of arbitrary objects that hash by address.
 """
 
-from __future__ import annotations
-
 import asyncio
 import datetime
 import gc

@@ -6,8 +6,6 @@ congestion control. A receiver acknowledges only what its program has read, so a
 retransmission doubles as the probe of a closed window.
 """
 
-from __future__ import annotations
-
 import errno
 import socket
 import struct

@@ -1,7 +1,5 @@
 """Computes the bytes of messages from their sizes, as where there is no capture."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING
 

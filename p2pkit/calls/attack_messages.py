@@ -1,7 +1,5 @@
 """Adds to the messages of an attack what a call's lack: claims, answers and drops."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import TYPE_CHECKING
 

@@ -4,8 +4,6 @@ No log can tell that, so it is the one case in which an operation waits for sile
 in which its count may be a lower bound although it has ended.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Iterator
 from functools import cached_property

@@ -46,7 +46,7 @@ class Spreads:
         """Return whether several broadcasts have an id, as the writes of a key do."""
         return len(self._receipts[item]) > 1
 
-    def rounds(self, kind: str) -> "_Rounds":
+    def rounds(self, kind: str) -> _Rounds:
         """Return the messages of a class that a round may have sent."""
         if kind not in self._kinds:
             self._kinds[kind] = _Rounds(self, kind)

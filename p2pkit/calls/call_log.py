@@ -9,8 +9,6 @@ Other timers may carry on what it left at a node, as the rounds of gossip do. On
 does it also wait for silence, see ``background.py``.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from itertools import chain

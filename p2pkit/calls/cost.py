@@ -4,8 +4,6 @@ The messages and their parts are those of each call's summary. On sockets, the b
 those of a capture, in which ``cost_packets.py`` finds these messages.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 from collections import Counter

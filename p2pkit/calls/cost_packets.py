@@ -1,7 +1,5 @@
 """Finds the packets of followed calls in a capture, and sums their bytes by purpose."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from heapq import merge

@@ -5,8 +5,6 @@ closed. Data belongs to the message at its place in the stream, however often it
 sent. Any other segment acknowledges the latest one that its sender received.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence

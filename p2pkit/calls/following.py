@@ -1,7 +1,5 @@
 """Follows one operation for a view: from the hosts' cause logs to its summary."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator
 from math import inf

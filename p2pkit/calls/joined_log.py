@@ -5,8 +5,6 @@ the one whose injected delay ends first. Each entry costs the same however many 
 equal, since a broadcast storm consists of nothing else.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from dataclasses import dataclass, field
 from functools import cache

@@ -1,7 +1,5 @@
 """Matches the steps that lookups recorded with the messages that were sent for them."""
 
-from __future__ import annotations
-
 from collections import defaultdict, deque
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, Any

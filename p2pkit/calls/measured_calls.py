@@ -1,7 +1,5 @@
 """Waits for the calls of a measured block to end, and makes the summary of each."""
 
-from __future__ import annotations
-
 import sys
 from collections import defaultdict
 from collections.abc import Iterable

@@ -3,8 +3,6 @@
 A caption is the protocol's own sentence for the message, if it has one.
 """
 
-from __future__ import annotations
-
 from itertools import islice
 from typing import TYPE_CHECKING
 

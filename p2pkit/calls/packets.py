@@ -1,7 +1,5 @@
 """The packets of a run's messages, as plain data for ``static/modules/packet.js``."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from contextlib import suppress
 from functools import cache

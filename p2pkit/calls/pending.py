@@ -1,7 +1,5 @@
 """What may still happen after the last entry of a log, indexed for many calls."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Container, Iterable
 from itertools import chain

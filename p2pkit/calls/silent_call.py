@@ -1,7 +1,5 @@
 """The line of a call that has sent nothing, and so leaves the picture as it is."""
 
-from __future__ import annotations
-
 from functools import cached_property
 from typing import TYPE_CHECKING
 

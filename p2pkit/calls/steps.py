@@ -4,8 +4,6 @@
 those of the operation that is followed, up to a step, so it needs no special case.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Iterable, Sequence
 from itertools import accumulate

@@ -5,8 +5,6 @@ to that: `Heard` events tell which copies were new, the steps of a `Finished` ev
 which requests were unneeded, and its description which messages are useful.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import takewhile
 from math import inf

@@ -1,7 +1,5 @@
 """`p2pkit doctor`: check which features work on this machine and suggest fixes."""
 
-from __future__ import annotations
-
 import json
 import os
 import platform

@@ -41,6 +41,6 @@ def _class_at(run: ClusterRun, index: str) -> type[Any]:
     """Return the class of a node, or the cluster's unless the index is a literal."""
     try:
         record = run.record_of(literal_eval(index))
-    except (P2PError, LookupError, SyntaxError, TypeError, ValueError):
+    except P2PError, LookupError, SyntaxError, TypeError, ValueError:
         return run.task.protocol_class
     return run.kinds[record.kind].protocol_class

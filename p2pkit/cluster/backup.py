@@ -8,8 +8,6 @@ A folder in which a node runs with ``--state`` has version 2: the manifest names
 node, whose disk is the database ``state.sqlite``.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager

@@ -33,7 +33,7 @@ MAX_PLANS = 8
 
 _BUILT_IN = dict, list, set
 
-_plans: dict[tuple[type, int], tuple[Any, dict[str, "_Parts"]]] = {}
+_plans: dict[tuple[type, int], tuple[Any, dict[str, _Parts]]] = {}
 """By protocol and the id of recent settings: they, and their mutable fields."""
 
 
@@ -62,7 +62,7 @@ def is_constant(value: Any) -> bool:
     return type(value) in SCALARS or not _Parts(value).is_mutable
 
 
-def _mutable_fields(protocol: type, config: Any) -> dict[str, "_Parts"]:
+def _mutable_fields(protocol: type, config: Any) -> dict[str, _Parts]:
     key = protocol, id(config)
     if key in _plans:
         return _plans[key][1]

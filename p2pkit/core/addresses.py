@@ -5,8 +5,6 @@ because sockets accept it directly. Hosts are numeric, never names, so a running
 protocol never waits for DNS.
 """
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Iterable, Iterator
 from typing import Any, Self

@@ -43,7 +43,7 @@ _HELPERS = ("ask", "first", "gather", "quorum", "sleep", "spawn", "timeout", "wa
 class AsyncMethods:
     """Turns a subclass's ``async`` methods into tasks, and offers what they await."""
 
-    ctx: "Context"
+    ctx: Context
     __rpc: Rpc
     _uses_asyncio: ClassVar[bool] = False  # for its ``async`` methods, as an adapter
 

@@ -1,7 +1,5 @@
 """The canonical encoding of events and plain data: equal values give equal bytes."""
 
-from __future__ import annotations
-
 from dataclasses import is_dataclass
 from typing import Any
 
@@ -53,7 +51,7 @@ def _dataclass_to_plain_data(value: Any) -> Any:
     """Return a dataclass unchanged if msgspec can encode it, or else as a dict."""
     try:
         _encode(value)
-    except (TypeError, OverflowError):  # it holds what only `_to_plain_data` converts
+    except TypeError, OverflowError:  # it holds what only `_to_plain_data` converts
         names = value.__dataclass_fields__
         return _to_plain_data({name: getattr(value, name) for name in names})
     return value

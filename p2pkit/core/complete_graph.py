@@ -1,7 +1,5 @@
 """The complete graph without its n * n edges: all nodes share one list of members."""
 
-from __future__ import annotations
-
 import operator
 from collections.abc import (
     Callable,

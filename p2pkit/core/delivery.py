@@ -1,7 +1,5 @@
 """What broadcast and publish/subscribe protocols share: message ids and limits."""
 
-from __future__ import annotations
-
 from hashlib import blake2b
 
 from p2pkit.core.errors import LocalProtocolError

@@ -12,8 +12,6 @@ script therefore runs on real sockets and, deterministically, in virtual time::
 A script fails by raising a `P2PError`. `p2pkit.scenes.director` runs scripts.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Generator, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple, get_args

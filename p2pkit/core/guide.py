@@ -3,8 +3,6 @@
 A guide's script is a script as in `core.description` that also yields `Slide` objects.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple, get_args

@@ -26,7 +26,7 @@ class Trigger(NamedTuple):
         """The hop of a request that is sent on it."""
         return self.hop + 1
 
-    def reply_to(self, step: int) -> "Trigger":
+    def reply_to(self, step: int) -> Trigger:
         """Return the reply to the request with this number, which was sent on it."""
         return Trigger(step, self.next_hop)
 

@@ -1,7 +1,5 @@
 """Operations: the result of a public method that takes several round trips."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Generator
 from itertools import count
 from typing import Self

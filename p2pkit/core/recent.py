@@ -1,7 +1,5 @@
 """A bounded cache, for the ids and messages that a node has seen lately."""
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from typing import Any
 

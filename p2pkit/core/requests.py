@@ -9,8 +9,6 @@ Requests wait in order while the window of ``congestion.py`` is full. Their time
 start when they are sent.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterator
 from heapq import heappop, heappush

@@ -5,8 +5,6 @@ wants retransmission asks again, or uses `Requests`. There are no error replies:
 a handler fails with a `P2PError`, its node goes on and the caller times out.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from math import inf

@@ -1,7 +1,5 @@
 """Reads a node through the `State` that its description declares."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from enum import Enum
 from functools import cache
@@ -34,7 +32,7 @@ def state_of(protocol_class: Any) -> State | None:
 def _load(name: str) -> Any:
     try:
         return resolve_name(name) if ":" in name else None
-    except (ImportError, AttributeError, ValueError):  # prose; or `describe` reports it
+    except ImportError, AttributeError, ValueError:  # prose; or `describe` reports it
         return None
 
 

@@ -12,8 +12,6 @@ bug, and is raised to the driver, which crashes the node. So is every exception 
 background task that nothing can wait for.
 """
 
-from __future__ import annotations
-
 import sys
 from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine, Generator, Iterator

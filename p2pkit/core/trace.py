@@ -1,7 +1,5 @@
 """Traces: a bounded, ordered log of a run's events, comparable byte for byte."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress

@@ -56,7 +56,7 @@ class Losses(msgspec.Struct):
             if len(self.items) > MAX_ITEMS:
                 self.items = None
 
-    def merge(self, other: "Losses") -> None:
+    def merge(self, other: Losses) -> None:
         """Add the losses of another process."""
         self.count += other.count
         self.until_s = max(self.until_s, other.until_s)

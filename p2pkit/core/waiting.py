@@ -1,7 +1,5 @@
 """What tasks wait for besides replies: several calls, a deadline, and a lock."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from operator import attrgetter

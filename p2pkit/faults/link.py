@@ -1,7 +1,5 @@
 """Link models: latency, loss, bandwidth, and the interface of fault rules."""
 
-from __future__ import annotations
-
 import itertools
 import math
 from numbers import Real

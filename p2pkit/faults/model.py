@@ -1,7 +1,5 @@
 """The network model: latency for each pair of nodes, and rates for each node."""
 
-from __future__ import annotations
-
 import math
 from collections import deque
 from collections.abc import Callable, Mapping

@@ -4,8 +4,6 @@ Per datagram, this costs a third as much as asyncio's datagram transport and the
 uvloop's, so it is used on both loops.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import socket

@@ -1,7 +1,5 @@
 """Nodes on real sockets: what UDP and TCP share, timers, and wire counts."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno

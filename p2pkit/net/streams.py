@@ -1,7 +1,5 @@
 """The TCP transport: listening, connecting, accepting and closing streams."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import socket

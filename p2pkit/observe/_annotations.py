@@ -29,7 +29,7 @@ def _resolve(hint: Any, module: dict[str, Any], owner: Any) -> Any:
             if not error.name or error.name in missing:
                 return Unresolved
             missing[error.name] = Unresolved
-        except (TypeError, ValueError, AttributeError, LookupError, SyntaxError):
+        except TypeError, ValueError, AttributeError, LookupError, SyntaxError:
             return Unresolved
 
 

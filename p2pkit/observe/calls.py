@@ -1,7 +1,5 @@
 """The operation history: which node was called, when, and with what result."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import Future
 from contextlib import contextmanager

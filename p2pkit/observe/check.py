@@ -423,7 +423,7 @@ def _stored_keys(node: NodeSnapshot) -> set[int] | None:
     swarms = details.get("peers", ()) if _has_bucket_ranges(node) else ()
     try:
         return {int(Id.parse(key)) for key in (*details["items"], *swarms)}
-    except (TypeError, ValueError):  # an attribute that only has this name
+    except TypeError, ValueError:  # an attribute that only has this name
         return None
 
 

@@ -1,7 +1,5 @@
 """Convert a snapshot of the overlay to a networkx graph."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, MutableMapping
 from functools import cached_property
 from typing import TYPE_CHECKING, Any

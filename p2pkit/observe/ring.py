@@ -8,8 +8,6 @@ Source: I. Stoica et al., "Chord", ToN 2003, sections 4 to 6; P. Zave, "How to M
 Chord Correct", 2017, for one ordered ring and appendages.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Stored runs: load a run folder to view, check and plot the run."""
 
-from __future__ import annotations
-
 import json
 import logging
 import sys

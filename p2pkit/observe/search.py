@@ -5,8 +5,6 @@ cost. The shared files determine the expected hits. The trace shows which nodes 
 a query. Messages are counted by class, minus those sent before the search.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping
 from math import inf

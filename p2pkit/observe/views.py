@@ -4,8 +4,6 @@ The first half checks the nodes' views by brute force over a snapshot. The secon
 from the trace which nodes received a message, from whom and after how many hops.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from statistics import mean, pstdev
 from typing import TYPE_CHECKING, Any, NamedTuple

@@ -4,8 +4,6 @@ In virtual time a run is determined by its seed and by the times at which action
 and the workload was paused, so replaying these reproduces any moment.
 """
 
-from __future__ import annotations
-
 import inspect
 import threading
 from collections import deque

@@ -6,8 +6,6 @@ times, and the same slides. Any other class runs its scenario, and `verdicts` ju
 the result.
 """
 
-from __future__ import annotations
-
 import ast
 import warnings
 from collections.abc import Callable, Iterator, Sequence
@@ -209,5 +207,5 @@ def behaves_as_listing(kind: type[Any], seed: int) -> bool:
         with warnings.catch_warnings():
             warnings.simplefilter("ignore")  # the run that is shown reports crashes
             return _rehearse(kind, seed, expected) == expected
-    except (_Differs, P2PError):
+    except _Differs, P2PError:
         return False

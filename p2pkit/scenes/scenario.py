@@ -4,8 +4,6 @@ A scenario is text, so that a reader sees what was run and can edit it. It finds
 `Cluster`, `director`, `topologies`, ``SEED`` and the protocol class among its globals.
 """
 
-from __future__ import annotations
-
 import ast
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial

@@ -1,7 +1,5 @@
 """Runs one script (see `core.description`) on the timers of a cluster's backend."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from concurrent.futures import Future
 from typing import TYPE_CHECKING, Any

@@ -1,7 +1,5 @@
 """Runs the script of a `Guide`, and turns each slide that it yields into a scene."""
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Callable, Container, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple

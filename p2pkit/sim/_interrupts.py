@@ -7,8 +7,6 @@ second one is handled at once, to end an endless loop, and crashes the node that
 It also reaches a loop in a thread that the main thread waits for, such as a view's.
 """
 
-from __future__ import annotations
-
 # The wrappers in `signal` convert handlers to enums, at twice the cost of an `advance`.
 import _signal  # type: ignore[import-not-found]
 from collections.abc import Callable, Iterator

@@ -4,8 +4,6 @@
 with variants for datagrams, streams and both. `net` does the same on sockets.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator

@@ -1,7 +1,5 @@
 """Storm detection: stop a simulation whose events multiply or never let time pass."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager

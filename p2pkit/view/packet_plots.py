@@ -6,8 +6,6 @@ bytes, including headers, whereas `view.series` counts payloads. A `packets` arg
 may be a capture, its table, or a subset of that table.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, NamedTuple
 

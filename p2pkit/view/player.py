@@ -1,7 +1,5 @@
 """`replay`: play a packet capture in a live view, like a running cluster."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator
 from typing import Any

@@ -5,8 +5,6 @@ that states its finding. `view.series` returns the same data without matplotlib.
 differ in dashes as well as color, and legends are placed beside the axes.
 """
 
-from __future__ import annotations
-
 import statistics
 from collections import Counter
 from collections.abc import Iterable, Iterator

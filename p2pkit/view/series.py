@@ -1,7 +1,5 @@
 """The data behind the plots: series over time and over nodes, without drawing."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence

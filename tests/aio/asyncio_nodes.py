@@ -1,7 +1,5 @@
 """An adapter that runs whatever function a test gives it."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 from collections.abc import Callable

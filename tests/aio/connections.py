@@ -1,7 +1,5 @@
 """Coroutines that open connections between nodes and exchange data."""
 
-from __future__ import annotations
-
 import asyncio
 import select
 import socket

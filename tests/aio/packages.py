@@ -1,7 +1,5 @@
 """Adapters and trials of third-party packages that use streams."""
 
-from __future__ import annotations
-
 import asyncio
 from hashlib import sha256
 from typing import Any

@@ -3,8 +3,6 @@
 ``test_network.py`` compares more programs on kernel sockets.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 import errno

@@ -1,7 +1,5 @@
 """The virtual loop versus asyncio's: patched stdlib, errors, unsimulated calls."""
 
-from __future__ import annotations
-
 import _thread
 import asyncio
 import dataclasses

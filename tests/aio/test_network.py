@@ -1,7 +1,5 @@
 """Simulated sockets, compared with the kernel's and tested under faults."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import select

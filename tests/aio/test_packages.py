@@ -1,7 +1,5 @@
 """Third-party packages, unmodified."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Attackers in a cluster: their placement, settings and lifecycle."""
 
-from __future__ import annotations
-
 import pytest
 
 from p2pkit import Cluster

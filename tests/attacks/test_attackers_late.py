@@ -1,7 +1,5 @@
 """Attackers that are added later get the current network conditions."""
 
-from __future__ import annotations
-
 import pytest
 
 from p2pkit import Cluster

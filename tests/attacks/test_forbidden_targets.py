@@ -1,7 +1,5 @@
 """Attackers try to get a packet out of their cluster, and none gets out."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterator
 from contextlib import ExitStack, suppress

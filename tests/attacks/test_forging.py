@@ -1,7 +1,5 @@
 """Spoofed messages: tokens and verification pings detect a spoofed source."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """Sockets that show whether an attack reached beyond its cluster."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from p2pkit.net.node import address_of

@@ -1,7 +1,5 @@
 """Run `p2pkit` in the folder of a teacher who wrote a lab."""
 
-from __future__ import annotations
-
 import csv
 import io
 import os

@@ -1,7 +1,5 @@
 """List the network interfaces visible to a socket, to check network isolation."""
 
-from __future__ import annotations
-
 import fcntl
 import socket
 import struct

@@ -1,7 +1,5 @@
 """A protocol that sends nothing."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from p2pkit.core import Address, Message, MsgpackCodec, Protocol

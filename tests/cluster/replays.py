@@ -1,7 +1,5 @@
 """Run the cell that replays a cluster, and compare the two clusters."""
 
-from __future__ import annotations
-
 from p2pkit.cluster.control.in_flight import in_flight
 
 

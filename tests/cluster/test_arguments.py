@@ -1,7 +1,5 @@
 """Invalid arguments raise a clear error before anything starts."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

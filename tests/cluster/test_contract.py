@@ -1,7 +1,5 @@
 """Contract tests: the cluster API behaves the same on both backends."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """Typical notebook workflows give the same result on both backends."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """Tests that run without privileges, as a student would."""
 
-from __future__ import annotations
-
 import sys
 
 import pytest

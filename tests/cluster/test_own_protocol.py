@@ -1,7 +1,5 @@
 """Errors in a user-written protocol say what is missing and what crashed."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

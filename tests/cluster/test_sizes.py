@@ -1,7 +1,5 @@
 """Clusters as large as a lecture needs; exact figures belong to the benchmarks."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

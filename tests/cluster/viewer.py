@@ -1,7 +1,5 @@
 """A client of a cluster's frames, without a browser."""
 
-from __future__ import annotations
-
 from p2pkit import Cluster
 from p2pkit.observe import overlay_graph
 from p2pkit.observe.frames import Frame, Scene

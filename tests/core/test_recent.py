@@ -1,7 +1,5 @@
 """The bounded cache of recently seen keys."""
 
-from __future__ import annotations
-
 from p2pkit.core import Recent
 
 

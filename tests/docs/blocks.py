@@ -1,7 +1,5 @@
 """Find the code blocks of a page, and compare their output with what it shows."""
 
-from __future__ import annotations
-
 import re
 from doctest import ELLIPSIS, NORMALIZE_WHITESPACE, OutputChecker
 from pathlib import Path

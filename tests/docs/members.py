@@ -5,8 +5,6 @@ The annotations in p2pkit's source say so. The inference ignores scopes and the 
 of statements, and takes a container for its items: a ``list[Node]`` is a `Node`.
 """
 
-from __future__ import annotations
-
 import ast
 import functools
 import inspect

@@ -3,8 +3,6 @@
 Each step runs in a subprocess, so that no patched function leaks into this process.
 """
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

@@ -4,8 +4,6 @@ Each Python block is a cell. A text block below it is the cell's expected output
 Blocks with a title are the files of the section on testing.
 """
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

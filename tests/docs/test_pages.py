@@ -1,7 +1,5 @@
 """Every page, source file and p2pkit name that the documentation refers to exists."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

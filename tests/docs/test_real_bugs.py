@@ -1,7 +1,5 @@
 """Find the bugs on the page "Bugs found in released libraries", and confirm them."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -1,7 +1,5 @@
 """The names that the manual teaches keep working, with the ways to call them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from enum import EnumType
 from inspect import Parameter, Signature
@@ -66,7 +64,7 @@ def incompatible_calls(promise: Signature, today: Signature) -> list[str]:
 def exists(name: str) -> bool:
     try:
         find(name)
-    except (AttributeError, ImportError):
+    except AttributeError, ImportError:
         return False
     return True
 

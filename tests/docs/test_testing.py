@@ -1,7 +1,5 @@
 """Run the steps of the page "Test your protocol" and check its documented output."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A small echo protocol for tests of the harness."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from p2pkit.core import Event, Message, MsgpackCodec, Settings

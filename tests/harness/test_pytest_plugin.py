@@ -1,7 +1,5 @@
 """The pytest plugin provides fixtures, seed parametrization and failure reports."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from shlex import split
 

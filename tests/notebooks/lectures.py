@@ -1,7 +1,5 @@
 """Read a lecture's source, and make the copy of it that tests run."""
 
-from __future__ import annotations
-
 import re
 from copy import deepcopy
 from functools import cache

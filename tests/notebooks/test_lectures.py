@@ -1,7 +1,5 @@
 """Structural checks for every lecture; `run_lectures.py` executes them."""
 
-from __future__ import annotations
-
 import ast
 import dis
 import json

@@ -1,7 +1,5 @@
 """Run folders in earlier formats."""
 
-from __future__ import annotations
-
 import json
 
 from p2pkit.core import Record

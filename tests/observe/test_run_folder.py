@@ -1,7 +1,5 @@
 """A saved run can be reopened, drawn and checked with the same results."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The search oracles, tested on graphs small enough to count by hand."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import networkx as nx

@@ -1,7 +1,5 @@
 """An old value is restored from its annotation, or else marked as unread."""
 
-from __future__ import annotations
-
 from collections import deque
 from dataclasses import dataclass
 from enum import Enum

@@ -1,7 +1,5 @@
 """What a run folder cannot hold is marked, and never blocks or breaks the run."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

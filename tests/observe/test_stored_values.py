@@ -1,7 +1,5 @@
 """Values come back from a run folder with their types, or are marked as unread."""
 
-from __future__ import annotations
-
 import sys
 import threading
 from collections import Counter, OrderedDict, defaultdict

@@ -1,7 +1,5 @@
 """Start clusters in virtual time, and read their warnings."""
 
-from __future__ import annotations
-
 import pytest
 
 from p2pkit import Cluster

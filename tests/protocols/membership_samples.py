@@ -1,7 +1,5 @@
 """A sample of every membership and broadcast message."""
 
-from __future__ import annotations
-
 from p2pkit.core import Hello
 from p2pkit.protocols import Cyclon, Gossipsub, HyParView, Plumtree
 from p2pkit.protocols.hyparview import messages as h

@@ -1,7 +1,5 @@
 """Broadcast among 64 processes: mass failure, and comparison with virtual time."""
 
-from __future__ import annotations
-
 import statistics
 from collections.abc import Iterator
 from typing import Any

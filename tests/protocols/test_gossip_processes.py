@@ -1,7 +1,5 @@
 """Gossip in 64 processes: coverage matches virtual time, and partitions heal."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from statistics import fmean
 from typing import Any

@@ -1,7 +1,5 @@
 """Merges are order-independent, paging is lossless, and codecs survive any bytes."""
 
-from __future__ import annotations
-
 from itertools import permutations
 
 import pytest

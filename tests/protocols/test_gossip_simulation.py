@@ -1,7 +1,5 @@
 """Gossip at the papers' sizes: their tables, and settings that deviate from them."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """A simulation of nodes that send random messages under faults."""
 
-from __future__ import annotations
-
 from p2pkit.faults import Exponential, Link, Loss, Plan
 from p2pkit.sim import Simulation
 from tests.support.contract_protocols import Speaker, Talker

@@ -1,7 +1,5 @@
 """Files, their popularity and their copies."""
 
-from __future__ import annotations
-
 from collections import Counter
 from itertools import pairwise
 from math import sqrt

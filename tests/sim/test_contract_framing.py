@@ -1,7 +1,5 @@
 """Driver contract for framing: each end of each stream gets a separate instance."""
 
-from __future__ import annotations
-
 import pytest
 
 from p2pkit.core import LengthPrefix

@@ -1,7 +1,5 @@
 """Capture files and packets, written by hand byte by byte, for tests of the reader."""
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterable, Sequence
 from ipaddress import ip_address

@@ -1,7 +1,5 @@
 """Helpers for capture tests: opening a packet socket and reading capture files."""
 
-from __future__ import annotations
-
 import socket
 import struct
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """A protocol that generates heavy traffic: each reply triggers the next request."""
 
-from __future__ import annotations
-
 from p2pkit.core import Address
 from tests.support.pinger import Ping, Pinger, Pong
 

@@ -1,7 +1,5 @@
 """Two small protocols for the driver contract tests."""
 
-from __future__ import annotations
-
 from p2pkit.core import (
     Message,
     MsgpackCodec,

@@ -1,7 +1,5 @@
 """A test bench with the same methods for both drivers: virtual time and sockets."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Loopback packet capture with dumpcap, which ships with tshark."""
 
-from __future__ import annotations
-
 import select
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """A real IPython kernel that runs cells as JupyterLab sends them."""
 
-from __future__ import annotations
-
 import ast
 import os
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Datagrams of the DHT: a valid one of every kind, and ways to spoil them."""
 
-from __future__ import annotations
-
 import random
 
 from p2pkit.core import Contact

@@ -1,7 +1,5 @@
 """Helpers to detect leaked processes, descriptors, threads and files."""
 
-from __future__ import annotations
-
 import os
 import tempfile
 import threading

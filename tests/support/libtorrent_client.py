@@ -1,7 +1,5 @@
 """An asyncio wrapper for a libtorrent session, and p2pkit nodes to test against it."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import os

@@ -1,7 +1,5 @@
 """An LZW compressor that matches Go's compress/lzw; p2pkit only decompresses."""
 
-from __future__ import annotations
-
 CLEAR, END, LAST = 256, 257, 4095
 
 

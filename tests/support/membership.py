@@ -1,7 +1,5 @@
 """Test helpers for membership protocols: simulated networks and a single node."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 from typing import Any

@@ -5,8 +5,6 @@ process therefore permanently drops its user, groups and all capabilities. Other
 current user is already unprivileged.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """A minimal protocol for these tests: it pings peers and remembers them."""
 
-from __future__ import annotations
-
 import random
 import sys
 from collections.abc import Iterable, Sequence

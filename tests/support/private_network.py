@@ -1,7 +1,5 @@
 """A mark for tests that need a private network."""
 
-from __future__ import annotations
-
 import pytest
 
 from p2pkit.cluster.processes.private import why_no_private_network

@@ -3,8 +3,6 @@
 Time advances only when the test says so, and sent messages queue up for inspection.
 """
 
-from __future__ import annotations
-
 import heapq
 import random
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Sandbox helpers for tests, with a minimal protocol."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 

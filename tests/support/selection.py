@@ -56,7 +56,7 @@ def can_match(expression: str, absent: frozenset[str], addon: bool) -> bool:
     tests = (dict(zip(names, values, strict=True)) for values in product(*choices))
     try:
         return any(eval(expression, {}, markers) for markers in tests)
-    except (SyntaxError, TypeError):  # empty, invalid or with arguments: pytest decides
+    except SyntaxError, TypeError:  # empty, invalid or with arguments: pytest decides
         return True
 
 

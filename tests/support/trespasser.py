@@ -1,7 +1,5 @@
 """A protocol that contacts any address on request, and an attacker that uses it."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterable, Sequence
 from typing import Any, ClassVar

@@ -1,7 +1,5 @@
 """Helpers that check a capture with Wireshark's dissectors, through tshark."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """Run the live view's commands without a browser."""
 
-from __future__ import annotations
-
 from p2pkit.view.sessions.messages import Settings
 from p2pkit.view.sessions.session import Session
 

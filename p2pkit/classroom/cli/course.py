@@ -1,7 +1,5 @@
 """Options and inputs that `p2pkit grade` and `p2pkit labs` share."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager

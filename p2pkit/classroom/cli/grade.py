@@ -1,7 +1,5 @@
 """`p2pkit grade`: grade submissions, and write grades and feedback."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import datetime
 from pathlib import Path

@@ -164,7 +164,7 @@ def release(
         say(f"wrote {archive}")
 
 
-def _report_cuts(course: "Course", slugs: Sequence[str], effect: str = "") -> None:
+def _report_cuts(course: Course, slugs: Sequence[str], effect: str = "") -> None:
     """Say how each source differs from its package, in case that is an accident."""
     from p2pkit.classroom.lab_files.cutting import changes, stale_texts
 

@@ -1,7 +1,5 @@
 """`p2pkit paper`: write a test on paper, with a sheet for each student."""
 
-from __future__ import annotations
-
 import re
 from typing import TYPE_CHECKING, Annotated
 

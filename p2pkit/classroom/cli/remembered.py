@@ -1,7 +1,5 @@
 """The options of `p2pkit grade` that its output folder remembers."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING

@@ -5,8 +5,6 @@ notebook shows with ``listing("p2pkit.classroom.experiments", "one_run")``. Expe
 with other protocols share the network and table helpers at the top.
 """
 
-from __future__ import annotations
-
 import sys
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping

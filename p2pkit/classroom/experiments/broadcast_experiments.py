@@ -5,8 +5,6 @@ for a table; `repeat` gives one row per seed. Show one in a notebook with
 ``listing("p2pkit.classroom.experiments.broadcast_experiments", "mass_failure")``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from functools import partial
 from operator import sub

@@ -5,8 +5,6 @@ only to those is never discovered. But responding peers report their degree, whi
 the probability of being discovered and so an estimate of the total.
 """
 
-from __future__ import annotations
-
 import math
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence

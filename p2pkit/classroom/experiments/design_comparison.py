@@ -4,8 +4,6 @@ All designs get the same files on the same nodes, the same crashes and the same 
 in virtual time. Node 0 founds the network, has no files and sends no query.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from hashlib import sha1
 from operator import sub

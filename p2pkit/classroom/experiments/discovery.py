@@ -6,8 +6,6 @@ exchange with a live node. The fourth looks up an application's key in a DHT, wh
 nodes have announced themselves. The last uses random walks in a Cyclon overlay.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Any
 

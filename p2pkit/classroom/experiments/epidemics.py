@@ -5,8 +5,6 @@ needs several seeds at each point, which `repeat` provides. Show one in a notebo
 ``listing("p2pkit.classroom.experiments.epidemics", "rumor")``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from dataclasses import asdict
 from statistics import variance

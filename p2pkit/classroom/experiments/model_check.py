@@ -14,8 +14,6 @@ Source: P. Zave, "Using Lightweight Modeling to Understand Chord", ACM SIGCOMM C
 42(2), 2012, which found that no published version was correct.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass

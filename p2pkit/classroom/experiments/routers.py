@@ -1,7 +1,5 @@
 """NAT experiments: which nodes can reach each other, and the cost of keep-alives."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any
 
 from p2pkit import Cluster, check

@@ -6,8 +6,6 @@ index in the central design. A query's cost is the number of search messages tha
 adds; all other traffic is maintenance.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Any
 

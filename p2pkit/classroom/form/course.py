@@ -122,7 +122,7 @@ class CourseFiles:
         """Name a new table in the settings; delete it if that fails."""
         try:
             change_settings(self.path, {(setting,): path.name})
-        except (LabError, OSError):
+        except LabError, OSError:
             path.unlink()  # the grader would not read it
             raise
 

@@ -1,7 +1,5 @@
 """What the ledger records: downloads, attempts, and where each attempt was seen."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from enum import IntEnum
 from pathlib import Path

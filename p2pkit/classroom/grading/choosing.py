@@ -5,8 +5,6 @@ takes three steps: `Chooser._pool` selects the attempts that compete, `Chooser._
 picks one or says why it cannot, and `Chooser._doubts` lists what that assumed.
 """
 
-from __future__ import annotations
-
 import time
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence

@@ -3,8 +3,6 @@
 Turns the grader's ``grades.json`` into tables for the instructor's notebook.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Sequence
 from contextlib import suppress

@@ -61,7 +61,7 @@ def _normalized(source: str) -> str:
     """Return code in one layout, so that reformatting hides nothing."""
     try:
         return ast.unparse(ast.parse(source))
-    except (SyntaxError, RecursionError, ValueError):
+    except SyntaxError, RecursionError, ValueError:
         return source
 
 

@@ -140,7 +140,7 @@ def _set_limits() -> bool:
     for name, most in limits.items():
         try:
             set_rlimit(name, most)
-        except (ValueError, OSError):
+        except ValueError, OSError:
             refused += 1
     return not refused and resource.getrlimit(resource.RLIMIT_AS)[0] >= 2048 * MIB
 

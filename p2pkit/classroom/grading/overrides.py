@@ -1,7 +1,5 @@
 """Read the points and comments that a teacher enters by hand."""
 
-from __future__ import annotations
-
 import io
 import math
 import re

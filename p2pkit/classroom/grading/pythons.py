@@ -158,6 +158,6 @@ def _syntax_error(cell: str) -> SyntaxError | None:
         ast.parse(python_of(cell))
     except SyntaxError as error:
         return error
-    except (ValueError, RecursionError, MemoryError):
+    except ValueError, RecursionError, MemoryError:
         return None  # no Python parses it
     return None

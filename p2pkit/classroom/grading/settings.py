@@ -1,7 +1,5 @@
 """The settings of a course: ``course.toml``."""
 
-from __future__ import annotations
-
 import re
 import tomllib
 from collections.abc import Iterable, Sequence
@@ -164,7 +162,7 @@ def settings_in(path: Path | None = None) -> Settings:
     for zone in filter(None, [settings.timezone, settings.server_timezone]):
         try:
             ZoneInfo(zone)
-        except (ZoneInfoNotFoundError, ValueError, OSError):
+        except ZoneInfoNotFoundError, ValueError, OSError:
             reason = (
                 f"{path}: unknown timezone {zone!r}; use a name such as "
                 "Europe/Berlin or America/New_York"

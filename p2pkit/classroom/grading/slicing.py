@@ -245,7 +245,7 @@ class Program:
             statement.reads_later |= _names_in_annotations(node)
         try:
             top = symtable.symtable(text, "<cell>", "exec")
-        except (SyntaxError, RecursionError, MemoryError):
+        except SyntaxError, RecursionError, MemoryError:
             # Compiling the cell reports the error.
             statement.writes = set(statement.binds)
             return statement

@@ -49,7 +49,7 @@ def _parsed(source: str) -> ast.Module | None:
         with warnings.catch_warnings():
             warnings.simplefilter("ignore")  # such as invalid escape sequences
             return ast.parse(source)
-    except (SyntaxError, ValueError, RecursionError, MemoryError):
+    except SyntaxError, ValueError, RecursionError, MemoryError:
         return None
 
 
@@ -57,7 +57,7 @@ def _transformed(source: str) -> str:
     manager = load("IPython.core.inputtransformer2", "notebook").TransformerManager()
     try:
         text: str = manager.transform_cell(source)
-    except (SyntaxError, ValueError, RuntimeError, IndexError):
+    except SyntaxError, ValueError, RuntimeError, IndexError:
         return source  # the tokenizer gave up; the caller's parser says where
     # IPython drops leading blank lines; tracebacks should keep their line numbers.
     blank = source[: len(source) - len(source.lstrip())].count("\n")

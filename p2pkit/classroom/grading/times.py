@@ -4,8 +4,6 @@ Whoever needs more than the interval withholds the grade. Most platforms write t
 into a file's name; `worksheets` has Moodle's.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from datetime import MAXYEAR, MINYEAR, UTC, datetime

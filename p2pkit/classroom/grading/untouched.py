@@ -38,7 +38,7 @@ def is_untouched(data: bytes) -> bool:
     """Return whether a file is a lab without work; False if that is not certain."""
     try:
         notebook = msgspec.json.decode(decode_text(data), type=_SavedNotebook)
-    except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
+    except msgspec.MsgspecError, UnicodeDecodeError, RecursionError:
         return False
     exercises = []
     others = []

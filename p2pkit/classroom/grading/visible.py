@@ -232,7 +232,7 @@ def _temp_folder() -> Iterator[Path]:
 def _read_layers(path: Path) -> tuple[str, ...]:
     try:
         return tuple(content(path)[:500].decode().splitlines())
-    except (Unreadable, ValueError):
+    except Unreadable, ValueError:
         return ()
 
 
@@ -246,7 +246,7 @@ def _read_report(path: Path, walls: tuple[str, ...]) -> VisibleRun:
         report = ElementTree.fromstring(text)
         cells = list(report.iter("testcase"))
         checks = _read_checks(report)
-    except (Unreadable, ElementTree.ParseError, ValueError, msgspec.MsgspecError):
+    except Unreadable, ElementTree.ParseError, ValueError, msgspec.MsgspecError:
         return VisibleRun(stopped="its kernel ended without a report", walls=walls)
     failures = [
         CellRun(number, _last_line(element))

@@ -12,8 +12,6 @@ They miss an old worksheet that was edited or copied, and a zip that was packed 
 Unless that zone is stated, they can also miss an upload between a zip and its copy.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import UTC, datetime

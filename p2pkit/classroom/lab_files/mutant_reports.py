@@ -8,8 +8,6 @@ A student sees only visible cases. To keep the run short, every mutant meets the
 of one node, and only a beginner's slip also meets the other checks of its exercise.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any

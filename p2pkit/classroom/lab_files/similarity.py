@@ -112,6 +112,6 @@ def _tokens(source: str) -> tuple[list[str], list[int]]:
                 is_name = is_name and not keyword.iskeyword(token.string)
                 words.append("name" if is_name else token.string)
                 lines.append(token.start[0])
-    except (tokenize.TokenError, SyntaxError):
+    except tokenize.TokenError, SyntaxError:
         return [], []
     return words, lines

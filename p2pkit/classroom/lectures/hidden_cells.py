@@ -158,5 +158,5 @@ def _sources(path: Path) -> list[str]:
             "".join(cell["metadata"].get(_METADATA_KEY, cell["source"]))
             for cell in cells
         ]
-    except (OSError, ValueError, LookupError, TypeError, AttributeError):
+    except OSError, ValueError, LookupError, TypeError, AttributeError:
         return []

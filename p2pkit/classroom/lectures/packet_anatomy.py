@@ -3,8 +3,6 @@
 It works on scapy packets that the caller passes in, and never imports scapy itself.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any
 
 from p2pkit.classroom.lectures.bencode_tokens import bencode_tokens

@@ -1,7 +1,5 @@
 """The matrix as a heat map: a row for each attack, three tiles for each defense."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 

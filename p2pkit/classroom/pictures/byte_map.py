@@ -1,7 +1,5 @@
 """A map of a packet: one cell for each byte, one color for each layer."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import TYPE_CHECKING
 

@@ -5,8 +5,6 @@ differ in lightness, and important distinctions also use hatching, dashes or mar
 the figures work in grayscale print.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Any
 

@@ -1,7 +1,5 @@
 """The connectivity matrix of nodes behind different kinds of NAT."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import TYPE_CHECKING
 

@@ -4,8 +4,6 @@ Each returns matplotlib axes. Ids increase clockwise from the top. Important
 distinctions also use lightness, dashes or markers, so they survive grayscale print.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from itertools import cycle, groupby
 from math import cos, sin, tau

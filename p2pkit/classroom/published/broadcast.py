@@ -5,8 +5,6 @@ the published values; runs of any other size are compared with a random regular 
 the same size.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from math import inf
 from statistics import fmean

@@ -13,8 +13,6 @@ References
 Linux, ``Documentation/userspace-api/seccomp_filter.rst`` and ``bpf_common.h``.
 """
 
-from __future__ import annotations
-
 import ctypes
 import mmap
 import os

@@ -4,8 +4,6 @@ Real time would include the wait for a processor, so a busy machine would cost p
 Both measures here err on the low side: time that cannot be seen is not counted.
 """
 
-from __future__ import annotations
-
 import socket
 import sys
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """The grader's side of the sandbox: zygotes, child processes, and sandboxed nodes."""
 
-from __future__ import annotations
-
 import contextlib
 import gc
 import math
@@ -324,7 +322,7 @@ class ChildConnection:
             self._fail(f"gave no answer in {self.limits.reply_s:g} s", True)
         except wire.FrameTooLong as error:
             self._fail(f"gave {error}")
-        except (OSError, wire.ChannelClosed):
+        except OSError, wire.ChannelClosed:
             self._fail()
         except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
             self._fail(f"sent what is no answer: {error}")
@@ -342,9 +340,9 @@ class ChildConnection:
         try:
             while len(reports) < count:
                 reports.append(wire.decode_report(self.channel.receive()))
-        except (wire.ChannelClosed, ConnectionError):
+        except wire.ChannelClosed, ConnectionError:
             self.has_exited = True
-        except (OSError, wire.FrameTooLong, msgspec.MsgspecError, ValueError):
+        except OSError, wire.FrameTooLong, msgspec.MsgspecError, ValueError:
             pass  # still running, but silent or sending garbage
         return reports
 

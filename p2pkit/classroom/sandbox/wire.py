@@ -5,8 +5,6 @@ the child. Replies are msgpack, restricted to the types below, because their sen
 be malicious.
 """
 
-from __future__ import annotations
-
 import os
 import struct
 import typing

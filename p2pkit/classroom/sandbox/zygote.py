@@ -12,8 +12,6 @@ The grader sends each of them JSON frames on a socket; a new child's socket is p
 along with the fork command.
 """
 
-from __future__ import annotations
-
 import gc
 import os
 import pickle

@@ -5,8 +5,6 @@ nbconvert) gets HTML without scripts, which GitHub and an untrusted notebook sho
 With ``P2PKIT_SITE=1`` that HTML is interactive by itself, for a site without a kernel.
 """
 
-from __future__ import annotations
-
 import io
 import json
 import os

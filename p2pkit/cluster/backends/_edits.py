@@ -68,7 +68,7 @@ def _is_same_function(function: FunctionType, expected: FunctionType) -> bool:
     """Compare the sources, or the compiled functions if one has no source."""
     try:
         return _syntax(function.__code__) == _syntax(expected.__code__)
-    except (OSError, SyntaxError, TokenError):
+    except OSError, SyntaxError, TokenError:
         is_same_code = _unplaced(function.__code__) == _unplaced(expected.__code__)
         return is_same_code and function.__defaults__ == expected.__defaults__
 

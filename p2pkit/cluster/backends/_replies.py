@@ -1,7 +1,5 @@
 """The future of a command that was sent to a host process."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable
 from concurrent.futures import Future

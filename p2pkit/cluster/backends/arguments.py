@@ -116,7 +116,7 @@ class Method:
         self._keeps_text: set[str] = set()
 
     @classmethod
-    def of(cls, protocol_class: type[Any], verb: str) -> "Method":
+    def of(cls, protocol_class: type[Any], verb: str) -> Method:
         """Return the parameters of a class's method, which may be a static one."""
         declared = inspect.getattr_static(protocol_class, verb)
         has_self = not isinstance(declared, (staticmethod, classmethod))
@@ -257,7 +257,7 @@ class _Converter(NamedTuple):
             except _WrongValue:
                 if len(choices) == 1:
                     raise
-            except (TypeError, ValueError, OverflowError, LocalProtocolError):
+            except TypeError, ValueError, OverflowError, LocalProtocolError:
                 continue
         if not conversions:
             raise _WrongValue(hint, value)

@@ -1,7 +1,5 @@
 """The interface between a run and its backend: ``real.py`` or ``virtual.py``."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from concurrent.futures import Future

@@ -1,7 +1,5 @@
 """The converged start: routing tables are computed from the ids, and no node joins."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Sequence
 from functools import lru_cache

@@ -4,8 +4,6 @@ The same class runs in every host process on real sockets, and inside the contro
 virtual time, so both backends behave the same.
 """
 
-from __future__ import annotations
-
 import logging
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence

@@ -1,7 +1,5 @@
 """A host's nodes on sockets: counting and tapping their traffic to the kernel."""
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Callable

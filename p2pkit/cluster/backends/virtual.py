@@ -1,7 +1,5 @@
 """The virtual-time backend: all nodes run in one simulation in this process."""
 
-from __future__ import annotations
-
 import socket
 import time
 from collections import deque

@@ -5,8 +5,6 @@ it ends the wait if time alone cannot help, and otherwise the log explains it.
 In virtual time it only spaces out the rounds: the rest of the timeout is cheap there.
 """
 
-from __future__ import annotations
-
 import logging
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence, Set

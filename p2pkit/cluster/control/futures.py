@@ -4,8 +4,6 @@ The kit keeps its own callbacks on another future, so nothing that a user does w
 one reaches them. In virtual time, waiting for one lets time pass.
 """
 
-from __future__ import annotations
-
 import threading
 import weakref
 from collections.abc import Callable

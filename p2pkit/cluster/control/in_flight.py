@@ -1,7 +1,5 @@
 """Messages in flight in virtual time: list them, and drop one."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, NamedTuple
 

@@ -9,8 +9,6 @@ Kademlia with ``k=1`` may not converge: a bucket holds one contact, so some node
 never returned to those that lack them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, NoReturn

@@ -166,7 +166,7 @@ class JoinedNodes:
             elif is_listed and not is_member:
                 del indices[position]
 
-    def indices(self, but: int = -1) -> "array[int]":
+    def indices(self, but: int = -1) -> array[int]:
         """Return a copy of the joined nodes' indices, excluding the index `but`."""
         indices = self._indices[:]
         del indices[bisect_left(indices, but) : bisect_left(indices, but + 1)]

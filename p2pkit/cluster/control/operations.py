@@ -93,7 +93,7 @@ class FollowedOperation:
     captured: tuple[int, Any] | None = None
     alive_after: set[str] | None = None  # `alive` of the operation that replaced it
 
-    def drain(self) -> "FollowedOperation":
+    def drain(self) -> FollowedOperation:
         """Return a copy that stays as it is, and takes the entries with it."""
         state = replace(self, due={**self.due}, streams={**self.streams})
         self.entries = []

@@ -4,8 +4,6 @@
 and the trace. ``hosts.py`` sends its commands through a backend, see ``carrier.py``.
 """
 
-from __future__ import annotations
-
 import logging
 import signal
 import socket

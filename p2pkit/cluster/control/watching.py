@@ -1,7 +1,5 @@
 """Subscriptions to a run: hosts report changes only while it has a watcher."""
 
-from __future__ import annotations
-
 import operator
 import threading
 from collections.abc import Callable

@@ -112,7 +112,7 @@ class Fault:
     def require_support(self, run: ClusterRun) -> None:
         """Raise `ClusterError` if a run's nodes or backend cannot have this fault."""
 
-    def ends(self, earlier: "Fault") -> bool:
+    def ends(self, earlier: Fault) -> bool:
         """Return whether this fault ends an earlier one that took its node down."""
         if earlier.waits_for_sync:  # the node may still be running
             return True

@@ -4,8 +4,6 @@ Each machine runs an agent, which connects to the same socket as the hosts. Ping
 its failure and measure its clock offset. Read next: ``agent.py``.
 """
 
-from __future__ import annotations
-
 import itertools
 import socket
 import threading

@@ -5,8 +5,6 @@ Attackers get their own host processes, as a real attacker has its own machines,
 the cluster's own nodes, see `core.addresses`.
 """
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterable
 from contextlib import closing

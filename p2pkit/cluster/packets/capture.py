@@ -1,7 +1,5 @@
 """Packet capture: writes a cluster's packets to a file, and accounts for each one."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import socket

@@ -4,8 +4,6 @@ The hosts log their receipts and all that they cause, as for a call. Only their 
 are missing there, so the controller adds those entries, in the name of an attacker.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import Future
 from typing import TYPE_CHECKING

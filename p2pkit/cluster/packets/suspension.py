@@ -5,8 +5,6 @@ sent and received in between. So for the millisecond that the reading takes, eac
 only answers commands.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Launchers: they start host processes and report their exit."""
 
-from __future__ import annotations
-
 import errno
 import json
 import os

@@ -9,8 +9,6 @@ The user id stays the same, because programs that run as root try to switch to a
 user. Ambient capabilities provide the privileges.
 """
 
-from __future__ import annotations
-
 import array
 import ctypes
 import errno
@@ -253,7 +251,7 @@ def why_no_private_network() -> NetworkRefused | None:
             check=True,
         )
         failure = json.loads(done.stdout)
-    except (OSError, ValueError, subprocess.SubprocessError):
+    except OSError, ValueError, subprocess.SubprocessError:
         return NetworkRefused(STEP_CHILD, errno.ECHILD)
     return NetworkRefused(failure["step"], failure["errno"]) if failure else None
 

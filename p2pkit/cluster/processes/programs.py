@@ -1,7 +1,5 @@
 """The external programs that run in one cluster's network."""
 
-from __future__ import annotations
-
 import json
 import os
 import selectors

@@ -152,7 +152,7 @@ def _look_up(name: str) -> str:
     def ask() -> None:
         try:
             entries = socket.getaddrinfo(name, None, type=socket.SOCK_STREAM)
-        except (OSError, UnicodeError):
+        except OSError, UnicodeError:
             entries = []
         hosts.set_result([str(entry[4][0]) for entry in entries])
 

@@ -191,7 +191,7 @@ class Client:
         try:
             async with asyncio.timeout(2 * CONNECT_TIMEOUT_S):
                 await writer.start_tls(tls.client_context())
-        except (OSError, ssl.SSLError):
+        except OSError, ssl.SSLError:
             reason = (
                 f"the program at {where} does not answer as a room: copy the address "
                 "and its port from the projector"
@@ -219,7 +219,7 @@ class Client:
             try:
                 async with asyncio.timeout(SILENCE_S):
                     frame, _ = await frames.read_frame(reader, frames.decode_from_room)
-            except (OSError, EOFError):
+            except OSError, EOFError:
                 return frames.Suspended(_LOST)
             if not isinstance(frame, frames.Input):
                 last: frames.Dismissed | frames.Suspended = frame

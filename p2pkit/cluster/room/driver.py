@@ -4,8 +4,6 @@ Her node has no socket and no clock. It gets one input at a time from its seat, 
 `Population` that runs it is that of any cluster, so her class behaves as it does there.
 """
 
-from __future__ import annotations
-
 import random
 from collections import deque
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """`Guest`, a student's end of a room: the handle of her own node."""
 
-from __future__ import annotations
-
 import logging
 import secrets
 import sys

@@ -1,7 +1,5 @@
 """`Room`, the lecturer's end: a cluster that admits guests."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any
 from weakref import WeakSet
 

@@ -4,8 +4,6 @@ It has the node's socket, clock and timers, so faults and captures treat it like
 node. It forwards each input to her laptop, and validates the effects that return.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
@@ -342,7 +340,7 @@ class _StatePart:
             self._data = b""
             try:
                 self._value = self._check(load_value(data, self._classes))
-            except (NotSerializable, msgspec.ValidationError):
+            except NotSerializable, msgspec.ValidationError:
                 self._connection.notify("the room cannot show a part of your state")
         return self._value
 

@@ -4,8 +4,6 @@ It changes no node. It tells the lecturer's process what has happened, as *news*
 that process starts and ends the seats.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hmac
 import os
@@ -318,7 +316,7 @@ class RoomServer:
             if connection.is_open:
                 self._post(Resigned(student.name, connection.number))
                 connection.dismiss("you have given up your seat", is_expected=True)
-        except (OSError, EOFError):
+        except OSError, EOFError:
             if student is None:
                 connection.dismiss("the connection has timed out")
             else:

@@ -1,7 +1,5 @@
 """What a room keeps about a student, and the bounds on what she makes it store."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from functools import partial

@@ -1,7 +1,5 @@
 """The thread on a student's laptop that runs her node, one input after the other."""
 
-from __future__ import annotations
-
 import copy
 import ctypes
 import logging

@@ -3,8 +3,6 @@
 Fault rules treat what is sent to a shared symmetric router as sent to its first node.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING, Any, NamedTuple
 

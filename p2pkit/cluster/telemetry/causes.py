@@ -6,8 +6,6 @@ Nothing is added to a message, so a host cannot know which receipts belong to an
 operation; `joined_log` joins them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from copy import copy
 from functools import cache

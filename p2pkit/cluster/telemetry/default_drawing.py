@@ -4,8 +4,6 @@ Each node reports a summary of its attributes. `AttributePicture` then chooses f
 whole cluster, so that a color means the same at every node, and writes the legend.
 """
 
-from __future__ import annotations
-
 import numbers
 from collections.abc import Callable, Iterable, Mapping
 from copy import copy

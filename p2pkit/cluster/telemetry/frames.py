@@ -5,8 +5,6 @@ come from a control thread or from virtual time, states and faults from any thre
 changes them, and any thread may read a feed, so one lock guards everything.
 """
 
-from __future__ import annotations
-
 import threading
 import time
 from collections import deque

@@ -89,7 +89,7 @@ class LookTracker:
     def records(self) -> list[Record]:
         return list(self._records)
 
-    def copy(self) -> "LookTracker":
+    def copy(self) -> LookTracker:
         """Return a tracker with the same looks and color scale, but no events."""
         twin = LookTracker(self._id_bits, self._names)
         twin.reset(self._drawing)

@@ -1,7 +1,5 @@
 """The overlay graph as the hosts report it: nodes, external peers, edges, changes."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -36,7 +36,7 @@ class FramePacer:
     `build` runs with `lock` held, and so must the methods.
     """
 
-    def __init__(self, build: Callable[[], None], lock: "threading.RLock") -> None:
+    def __init__(self, build: Callable[[], None], lock: threading.RLock) -> None:
         self._build = build
         self._lock = lock
         self._due_s = 0.0

@@ -4,8 +4,6 @@ Each node's state is compared with its last report, a few nodes at a time: first
 active nodes, then all others in round-robin order.
 """
 
-from __future__ import annotations
-
 import pickle
 import sys
 import time

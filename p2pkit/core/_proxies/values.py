@@ -4,8 +4,6 @@ A decoded value is rebuilt from exact built-in types and from classes that the r
 chooses: no subclass, overridden comparison or method of the sender survives.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
 from typing import Any, NamedTuple

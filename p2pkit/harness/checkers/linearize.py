@@ -143,7 +143,7 @@ def search(actions: Sequence[Action], first: Any, key: Hashable) -> list[Call]:
 
 
 def _finds_greedily(
-    order: "_PartialOrder", first: Any, first_key: Hashable, penalty: int
+    order: _PartialOrder, first: Any, first_key: Hashable, penalty: int
 ) -> bool:
     """Return whether a best-first search finds a linearization; it may miss one.
 

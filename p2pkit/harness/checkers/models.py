@@ -83,7 +83,7 @@ class _Wildcard:
         self.is_hashed = True
         return id(_Wildcard)  # or the search would take it for a state it has seen
 
-    def __getitem__(self, key: object) -> "_Wildcard":
+    def __getitem__(self, key: object) -> _Wildcard:
         return self
 
     __iter__ = None  # or Python would iterate by index, forever
@@ -95,7 +95,7 @@ class _Choice(_Wildcard):
     It becomes the next one. Each of its items is a choice of its own.
     """
 
-    def __init__(self, skips: int, root: "_Choice | None" = None) -> None:
+    def __init__(self, skips: int, root: _Choice | None = None) -> None:
         super().__init__()
         self.skips = skips
         self._root = self if root is None else root
@@ -113,7 +113,7 @@ class _Choice(_Wildcard):
     def __reduce__(self) -> tuple[Any, ...]:
         return _Wildcard.__reduce__(self._root)
 
-    def __getitem__(self, key: object) -> "_Choice":
+    def __getitem__(self, key: object) -> _Choice:
         return self._items.setdefault(repr(key), _Choice(0, self._root))
 
 

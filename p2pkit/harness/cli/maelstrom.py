@@ -1,7 +1,5 @@
 """`p2pkit maelstrom test`: Maelstrom's command line, for nodes in any language."""
 
-from __future__ import annotations
-
 import re
 import shlex
 import signal
@@ -36,7 +34,7 @@ def _error_statuses() -> Iterator[None]:
         yield
     except SystemExit as error:
         raise SystemExit(EXIT_USAGE if error.code == FAILED else error.code) from None
-    except (typer.Exit, typer.Abort):
+    except typer.Exit, typer.Abort:
         raise
     except Exception as error:
         if "exit_code" not in dir(error):  # else it is typer's, which prints it

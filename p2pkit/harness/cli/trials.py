@@ -120,7 +120,7 @@ def _parse_bound(text: str) -> tuple[str, Any]:
     name, _, value = text.partition("=")
     try:
         return name.strip(), literal_eval(value.strip())
-    except (SyntaxError, TypeError, ValueError):
+    except SyntaxError, TypeError, ValueError:
         fail(f"cannot read --bound {text}: write it like calls=3 or duplicates=False")
 
 
@@ -182,7 +182,7 @@ def _run_file(file: Path) -> dict[str, Any]:
     linecache.getline(str(file), 1)
     try:
         return runpy.run_path(str(file))
-    except (P2PError, SystemExit, KeyboardInterrupt):
+    except P2PError, SystemExit, KeyboardInterrupt:
         raise
     except BaseException as error:  # noqa: BLE001 - the file may raise anything
         if hasattr(error, "pytrace"):  # pytest's skip or fail; it may not be installed

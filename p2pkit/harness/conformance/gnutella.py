@@ -3,8 +3,6 @@
 Source: T. Klingberg and R. Manfredi, "Gnutella 0.6", draft of 2002.
 """
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress

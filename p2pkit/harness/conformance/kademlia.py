@@ -3,8 +3,6 @@
 Source: BEP 5 "DHT Protocol", and the BEPs that a rule names.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from hashlib import sha1
 from typing import Any

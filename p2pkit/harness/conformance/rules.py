@@ -1,7 +1,5 @@
 """A rule of a specification, and the result of testing a node against it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from hashlib import sha1
 from typing import Any, NamedTuple

@@ -1,7 +1,5 @@
 """Apply the rules of a protocol to one node."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Callable, Iterator
 from typing import Any

@@ -3,8 +3,6 @@
 Source: memberlist, as programs built on it behave.
 """
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterator
 from functools import partial

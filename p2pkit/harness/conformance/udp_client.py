@@ -1,7 +1,5 @@
 """A UDP client of the node under test."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Callable
 from contextlib import suppress

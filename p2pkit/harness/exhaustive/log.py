@@ -22,12 +22,12 @@ class Log:
 
     __slots__ = ("_before", "_entry", "_extensions")
 
-    def __init__(self, before: "Log | None" = None, entry: Any = None) -> None:
+    def __init__(self, before: Log | None = None, entry: Any = None) -> None:
         self._before = before
         self._entry = entry
         self._extensions: dict[Any, Log] = {}
 
-    def plus(self, node: int, at_s: float | None, output: Output) -> "Log":
+    def plus(self, node: int, at_s: float | None, output: Output) -> Log:
         """Return this log with one more entry."""
         entry = node, at_s, output
         longer = self._extensions.get(entry)

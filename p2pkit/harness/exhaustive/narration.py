@@ -122,7 +122,7 @@ def decoded(setup: Setup, data: bytes) -> Any:
     """Return a message, or its bytes if they are malformed."""
     try:
         return setup.trial.protocol.codec.decode(data)
-    except (RemoteProtocolError, ValueError, TypeError, LookupError):
+    except RemoteProtocolError, ValueError, TypeError, LookupError:
         return data
 
 

@@ -83,7 +83,7 @@ class ClusterView:
     def __len__(self) -> int:
         return len(self._nodes)
 
-    def __iter__(self) -> Iterator["NodeView"]:
+    def __iter__(self) -> Iterator[NodeView]:
         return iter(self._nodes)
 
     def __getitem__(self, index: Any) -> Any:
@@ -91,7 +91,7 @@ class ClusterView:
         return self._nodes[self._system.setup.names.index(index) if is_name else index]
 
     @property
-    def alive(self) -> list["NodeView"]:
+    def alive(self) -> list[NodeView]:
         """The nodes that are running."""
         return [node for node in self._nodes if node.state == ALIVE]
 
@@ -107,7 +107,7 @@ class ClusterView:
         return calls + self._own_calls
 
     @property
-    def trace(self) -> "TraceView":
+    def trace(self) -> TraceView:
         """The events so far."""
         return TraceView(self)
 

@@ -63,7 +63,7 @@ class NodeState:
         self,
         node: ModelNode,
         key: bytes | None,
-        origin: "tuple[NodeState, Input, Choices] | None",
+        origin: tuple[NodeState, Input, Choices] | None,
     ) -> None:
         self.key = key
         self.origin = origin

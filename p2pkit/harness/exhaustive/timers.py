@@ -56,7 +56,7 @@ class ModelTimer:
         name = getattr(call, "__qualname__", type(call).__name__)
         return _OWN_CALLBACKS.get(name, name.rpartition(".")[2])
 
-    def keeps_order_with(self, newer: "ModelTimer") -> bool:
+    def keeps_order_with(self, newer: ModelTimer) -> bool:
         """Return whether it fires before a newer timer that is due at the same time.
 
         Rounding decides between sums of different delays. And a driver's one timer for

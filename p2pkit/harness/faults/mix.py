@@ -1,7 +1,5 @@
 """The mix of faults in one run, and the profile of a protocol that scales it."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, NamedTuple
 
 from p2pkit.harness.faults.aims import Aim

@@ -1,7 +1,5 @@
 """The clients: they initialize nodes, make requests, and record the history."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 from functools import partial

@@ -1,7 +1,5 @@
 """Maelstrom's nemeses: each alternates between a random fault and none."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from operator import attrgetter
 from typing import Any

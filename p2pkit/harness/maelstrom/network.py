@@ -9,8 +9,6 @@ partitioned. While the harness stalls, its clock stops, but the nodes' timers do
 run that may have failed for that reason alone is inconclusive.
 """
 
-from __future__ import annotations
-
 import selectors
 import signal
 from collections import Counter, defaultdict

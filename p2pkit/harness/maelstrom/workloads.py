@@ -1,7 +1,5 @@
 """Maelstrom's workloads: client requests, reply schemas and checkers."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Generator, Sequence
 from functools import partial

@@ -1,7 +1,5 @@
 """Find the modules that an answer uses, so that a lab can refuse those it closes."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterable, Iterator
 from contextlib import suppress

@@ -3,8 +3,6 @@
 Tracing is slow, so a check does not trace: the run is made again when it is watched.
 """
 
-from __future__ import annotations
-
 from contextlib import AbstractContextManager, nullcontext
 from typing import Any
 

@@ -4,8 +4,6 @@ A lab states it with a method ``_id_format`` of its settings, since its ids are 
 integers, which nothing else tells from counts.
 """
 
-from __future__ import annotations
-
 from math import ceil
 from typing import Any, NamedTuple
 

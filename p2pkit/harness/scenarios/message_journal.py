@@ -4,8 +4,6 @@ A node's own reports may be wrong or dishonest, whereas the driver records what 
 actually sent and received. Checks therefore rely only on the journal.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterator
 from typing import Any, Literal, NamedTuple

@@ -1,7 +1,5 @@
 """The log of a node among mock neighbors: what a check did to it, and what it did."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Any, Literal, NamedTuple
 

@@ -1,7 +1,5 @@
 """Playback: the messages of a finished run, in the form that `watch` shows."""
 
-from __future__ import annotations
-
 import threading
 from bisect import bisect_left
 from collections import Counter

@@ -3,8 +3,6 @@
 A scenario is data. `play` runs it in virtual time, `play_on_sockets` on the loopback.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from hashlib import blake2b

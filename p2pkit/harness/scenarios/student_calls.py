@@ -5,8 +5,6 @@ number, and after each second of processor time a watchdog checks whether the sa
 call is still running. Time spent waiting for a core does not count.
 """
 
-from __future__ import annotations
-
 import ctypes
 import threading
 import traceback

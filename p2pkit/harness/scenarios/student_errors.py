@@ -1,7 +1,5 @@
 """Errors in a student's code, reported with only the student's own traceback lines."""
 
-from __future__ import annotations
-
 import traceback
 from pathlib import Path
 

@@ -5,8 +5,6 @@ wrapped class receives messages and method calls, and acts through a `Context` t
 validates its actions. Its errors become a `StudentError` with the student's lines.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from functools import partial, partialmethod

@@ -1,7 +1,5 @@
 """One incarnation of a server: its processes, its packets and its client's threads."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import shutil

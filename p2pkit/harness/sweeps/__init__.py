@@ -4,8 +4,6 @@ A *cell* is one combination of parameters with one seed. ``cells.py`` defines ce
 their rows, ``workers.py`` runs them, and ``cache.py`` stores them.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import sys

@@ -1,7 +1,5 @@
 """The cells of a sweep, and the table of their results."""
 
-from __future__ import annotations
-
 import dataclasses
 import re
 from collections import Counter

@@ -1,7 +1,5 @@
 """Measurements over time: the rows of a sweep's runs, aligned on one column."""
 
-from __future__ import annotations
-
 import logging
 from typing import TYPE_CHECKING, Any
 

@@ -1,7 +1,5 @@
 """Draws means and their intervals on panels that fill a slide."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from itertools import pairwise
 from math import ceil, isclose, isfinite, log

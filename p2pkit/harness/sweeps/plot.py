@@ -1,7 +1,5 @@
 """The figure of a sweep: which means it shows, in which panel, and in which style."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple
 

@@ -1,7 +1,5 @@
 """Confidence intervals over the seeds of a sweep."""
 
-from __future__ import annotations
-
 from decimal import Decimal
 from functools import lru_cache
 from numbers import Real

@@ -5,8 +5,6 @@ which signals its nodes emit. They have fixed seeds, so the result depends on th
 alone.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from enum import Enum
 from functools import partial

@@ -5,8 +5,6 @@ A check returns why they did not, or "". Its docstring gives the reason, and wha
 
 # ruff: noqa: D401
 
-from __future__ import annotations
-
 from collections import ChainMap, Counter
 from collections.abc import Callable, Iterable, Mapping
 from operator import attrgetter

@@ -6,8 +6,6 @@ A. Zeller and R. Hildebrandt, "Simplifying and isolating failure-inducing input"
 2002.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from itertools import islice, permutations, takewhile

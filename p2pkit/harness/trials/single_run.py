@@ -1,7 +1,5 @@
 """One run of a trial: run the workload, record what happened, and apply the checks."""
 
-from __future__ import annotations
-
 import re
 import warnings
 from collections.abc import Callable, Iterable, Iterator, Sequence

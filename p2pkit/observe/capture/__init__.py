@@ -4,8 +4,6 @@
 package only for its tap. The scapy dissectors are in ``layers/``.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 import lazy_loader

@@ -5,8 +5,6 @@ read as zero, so callers must check the length wherever zero is a valid value. R
 next: ``links.py``, ``headers.py``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 import numpy as np

@@ -4,8 +4,6 @@ Packets are classified by a few header bytes, and each flow is parsed only once,
 million packets take seconds.
 """
 
-from __future__ import annotations
-
 import socket
 import struct
 from collections import Counter

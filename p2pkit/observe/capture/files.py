@@ -7,8 +7,6 @@ Source: draft-ietf-opsawg-pcap and draft-ietf-opsawg-pcapng, "PCAP Next Generati
 Capture File Format". Read next: ``byte_slices.py``.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 import struct

@@ -7,8 +7,6 @@ Source: RFC 791, 8200, 768, 9293. Checksums are ignored, because loopback does n
 them in. Read first: ``byte_slices.py``, ``links.py``. Read next: ``reading.py``.
 """
 
-from __future__ import annotations
-
 import socket
 import struct
 from collections import Counter

@@ -7,8 +7,6 @@ On streams a message may still be queued or only partly sent, so those cases
 have separate lines. Read first: ``messages.py``.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 from html import escape

@@ -3,8 +3,6 @@
 Read first: ``reading.py``, ``streams.py``. Read next: ``ledger.py``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import cached_property
 from typing import TYPE_CHECKING

@@ -3,8 +3,6 @@
 All results are computed lazily. Read next: ``reading.py``.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import shutil

@@ -4,8 +4,6 @@ A `Reading` is built in one pass and shared by the table, the messages and the l
 Read first: ``headers.py``, ``wires/wire.py``. Read next: ``streams.py``.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass

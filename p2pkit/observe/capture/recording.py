@@ -8,8 +8,6 @@ any reason, it stops the capture, finishes the file and exits.
 The file is a valid capture at all times; see `Spool`. Read first: ``ring.py``.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -8,8 +8,6 @@ all messages decode, and for BitTorrent also at the header of a block inside a s
 Source: RFC 9293, section 3.4. Read next: ``messages.py``.
 """
 
-from __future__ import annotations
-
 import heapq
 import struct
 from collections.abc import Iterable, Iterator
@@ -371,7 +369,7 @@ class MessageSplitter:
         before = len(self._buffer)
         try:
             messages = self._framing.split(self._buffer)
-        except (FrameTooLarge, RemoteProtocolError):
+        except FrameTooLarge, RemoteProtocolError:
             # The bytes that the framing consumed before it failed are lost.
             self.unread_bytes += before - len(self._buffer)
             self._lose_sync()
@@ -412,7 +410,7 @@ class MessageSplitter:
             framing = self._new_framing(opening)
             try:
                 messages = framing.split(bytearray(self._buffer))
-            except (FrameTooLarge, RemoteProtocolError):
+            except FrameTooLarge, RemoteProtocolError:
                 continue
             if not messages:
                 answer = None

@@ -4,8 +4,6 @@ Read first: ``tap.py``, which is separate so that host processes need not load t
 module's dependencies; and ``synthesis.py``, which makes the headers.
 """
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterable, Iterator
 from pathlib import Path

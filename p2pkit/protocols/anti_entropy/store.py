@@ -5,8 +5,6 @@ constant time, and is equal at nodes with equal data. The merge rules below deci
 identically at all nodes, which versions of a key to keep.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from hashlib import blake2b
 from typing import Protocol

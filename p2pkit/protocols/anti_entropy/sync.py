@@ -3,8 +3,6 @@
 Anti-entropy is silent whether peers agree or are down; a short-lived node must know.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from p2pkit.core import Address, Message, Operation, RequestTimeout

@@ -7,8 +7,6 @@ that the index named, without the index.
 Read first: ``index.py``. Read next: ``node.py``.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple

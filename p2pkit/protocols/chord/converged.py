@@ -1,7 +1,5 @@
 """The converged start: all tables are computed as in a stable ring."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 

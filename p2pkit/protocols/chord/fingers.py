@@ -7,8 +7,6 @@ Source: I. Stoica et al., "Chord", ToN 2003, figure 6, sections IV-D and IV-E.1.
 Read next: ``node.py``.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Iterable
 from functools import partial

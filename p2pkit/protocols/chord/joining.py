@@ -8,8 +8,6 @@ Source: I. Stoica et al., "Chord", ToN 2003, figure 6, sections IV-E.1 and IV-E.
 Read next: ``merging.py``, ``values.py``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from functools import partial

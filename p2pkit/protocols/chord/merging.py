@@ -12,8 +12,6 @@ passive list and the lookup of one's own id, without their flood of messages.
 Read next: ``member.py``.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from typing import TYPE_CHECKING
 

@@ -9,8 +9,6 @@ Source: I. Stoica et al., "Chord", ToN 2003, figures 5 and 6; for their flaws, P
 "Using Lightweight Modeling to Understand Chord", CCR 2012.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any

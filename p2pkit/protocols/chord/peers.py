@@ -5,8 +5,6 @@ peer that does not respond is removed from every table.
 Read first: ``ring.py``. Read next: ``node.py``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Any, ClassVar

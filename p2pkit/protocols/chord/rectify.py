@@ -11,8 +11,6 @@ Source: P. Zave, "How to Make Chord Correct", 2017, section 4 (rectify).
 Read next: ``joining.py``.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from typing import TYPE_CHECKING
 

@@ -10,8 +10,6 @@ Source: I. Stoica et al., "Chord", ToN 2003, figure 6; P. Zave, 2017, section 4.
 Read next: ``rectify.py`` for the predecessor, then ``joining.py``.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from typing import TYPE_CHECKING
 

@@ -5,8 +5,6 @@ Source: I. Stoica et al., "Chord", ToN 2003, section IV-E.3; CFS (F. Dabek et al
 Read next: ``member.py``.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from functools import partial

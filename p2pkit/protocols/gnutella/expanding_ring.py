@@ -7,8 +7,6 @@ Source: Q. Lv et al., "Search and Replication in Unstructured Peer-to-Peer Netwo
 ICS 2002, section 4.2. Read first: ``flooding.py``. Read next: ``random_walk.py``.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Annotated
 
 from msgspec import Meta

@@ -9,8 +9,6 @@ servents use is implemented.
 Source: RFC-Gnutella 0.6, sections 2.2.8 and 4; RFC 2616, sections 10 and 14.35.
 """
 
-from __future__ import annotations
-
 import itertools
 import re
 from collections.abc import Callable

@@ -7,8 +7,6 @@ Source: RFC-Gnutella 0.6, section 2.2.7.3; Y. Chawathe et al., "Making Gnutella-
 Systems Scalable", SIGCOMM 2003, section 3.2.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterable, Iterator
 from hashlib import sha1

@@ -11,8 +11,6 @@ rejected, because they could poison the cache.
 Source: RFC-Gnutella 0.6, section 2.2.4; C. Rohrs and V. Falco, "Pong caching" (2001).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import lru_cache
 

@@ -108,7 +108,7 @@ def read_ggep(data: bytes) -> tuple[dict[str, bytes], bytes]:
                 value = _inflate(value, left_bytes)
                 left_bytes -= len(value)
             extensions[name] = value
-    except (IndexError, ValueError, zlib.error):
+    except IndexError, ValueError, zlib.error:
         return extensions, b""
     return extensions, data[offset:]
 

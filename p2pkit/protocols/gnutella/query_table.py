@@ -7,8 +7,6 @@ the slots that become filled and raises those that become empty.
 Read first: ``qrp.py``. Read next: ``query_tables.py``.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 

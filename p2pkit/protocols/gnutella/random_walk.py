@@ -14,8 +14,6 @@ ICS 2002, section 4.3; L. Adamic et al., "Search in Power-Law Networks", Phys. R
 Read first: ``flooding.py``. Read next: ``rules.py``.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Annotated
 
 import msgspec

@@ -6,8 +6,6 @@ query counts as new again, and its hits are lost.
 Source: RFC-Gnutella 0.6, section 2.2.7.1. Read next: ``rules.py``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 
 import msgspec

@@ -9,8 +9,6 @@ To add a rule, subclass both and pass the course to your servent as `courses`.
 Read next: ``flooding.py``, ``expanding_ring.py``, ``random_walk.py``.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Union

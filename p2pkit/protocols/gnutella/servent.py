@@ -6,8 +6,6 @@ Source: RFC-Gnutella 0.6 (Klingberg and Manfredi, 2002).
 Read first: ``messages.py``. Read next: ``router.py``, ``rules.py``, ``flooding.py``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, ClassVar, NamedTuple
 

@@ -7,8 +7,6 @@ Source: RFC-Gnutella 0.6, section 2; for tables, C. Rohrs, "Query Routing for th
 Gnutella Network" (2002), section 3.
 """
 
-from __future__ import annotations
-
 import re
 import struct
 from collections import deque

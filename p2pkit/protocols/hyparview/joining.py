@@ -9,8 +9,6 @@ jittered, since nodes that join through one contact at once would evict each oth
 Read next: ``repair.py``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 

@@ -10,8 +10,6 @@ Read next: ``joining.py``, ``repair.py``; for broadcast, `FloodBroadcast` below,
 the ``plumtree`` package.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Annotated, Any, ClassVar
 

@@ -11,8 +11,6 @@ new peers. A peer that hangs is noticed only when its stream's send queue overfl
 Read next: ``node.py``.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from typing import TYPE_CHECKING
 

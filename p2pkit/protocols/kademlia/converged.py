@@ -1,7 +1,5 @@
 """The converged start: each bucket gets k random nodes of its range."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 

@@ -9,8 +9,6 @@ out are retried by ``../rejoining.py``, which Kademlia as published lacks.
 Source: "Kademlia", IPTPS 2002, section 2.3; BEP 5 for the 15-minute refresh.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 from typing import TYPE_CHECKING

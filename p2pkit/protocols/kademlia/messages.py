@@ -350,7 +350,7 @@ def key_of(key: int | bytes | str) -> Id:
         return key
     try:
         number = Id.parse(key)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         number = Id(1 << ID_BITS)
     digits = 40 if isinstance(key, str) else 20
     if number >> ID_BITS or (not isinstance(key, int) and len(key) != digits):
@@ -408,7 +408,7 @@ def check_item(item: Item) -> None:
     try:
         is_bytes = type(item.encoded) is bytes
         is_encoded = is_bytes and encode_value(item.value) == item.encoded
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         is_encoded = False
     if not is_encoded:
         reason = (

@@ -12,8 +12,6 @@ Read next: ``peers.py``, ``walk.py``, ``maintenance.py``, ``responder.py``,
 ``values.py``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Any, ClassVar
 

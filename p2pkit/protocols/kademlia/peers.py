@@ -9,8 +9,6 @@ Source: "Kademlia", IPTPS 2002, section 2.2; BEP 5 "Routing Table".
 Read next: ``walk.py``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from p2pkit.core import (

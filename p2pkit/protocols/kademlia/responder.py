@@ -6,8 +6,6 @@ Source: BEP 5 "DHT Queries", BEP 44 "get" and "put", BEP 51; BEP 32 for IPv6.
 Read next: ``values.py``, for storage and replication.
 """
 
-from __future__ import annotations
-
 from functools import lru_cache
 from hashlib import sha1
 from typing import TYPE_CHECKING, Any, assert_never

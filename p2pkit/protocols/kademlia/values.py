@@ -15,8 +15,6 @@ Source: "Kademlia", IPTPS 2002, sections 2.3 and 2.5; BEP 44 for items and their
 two-hour expiry; BEP 5 and BEP 51 for torrents.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial

@@ -6,8 +6,6 @@ without it, but its request stays open, and a late response still counts.
 Read next: ``maintenance.py``, ``values.py``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, Any

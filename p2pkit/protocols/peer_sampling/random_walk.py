@@ -6,8 +6,6 @@ the same for all; on an overlay with hubs the hubs would be drawn far more often
 Source: L. Lovasz, "Random walks on graphs", 1993, section 1; "CYCLON" (2005), 3.2.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from p2pkit.core import (

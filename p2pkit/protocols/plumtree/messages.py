@@ -4,8 +4,6 @@ Source: J. Leitao, J. Pereira, L. Rodrigues, "Epidemic Broadcast Trees", SRDS 20
 algorithms 1 and 2. Differs: each has a topic, with one tree per topic.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from typing import TYPE_CHECKING, Annotated
 

@@ -10,8 +10,6 @@ shared state is bounded: topics, and seen, cached and missing messages.
 Read first: the ``hyparview`` package, ``tree.py``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from itertools import islice, takewhile
 from typing import Any, ClassVar

@@ -10,8 +10,6 @@ as in multicast (RFC 1075), and rejoins when it subscribes or is grafted.
 Read next: ``messages.py``, then ``node.py``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 

@@ -9,8 +9,6 @@ application-specific score. The weights are in ``messages.py``.
 Read next: ``gossipsub.py``.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 import msgspec

@@ -3,8 +3,6 @@
 Read first: ``mongering.py``.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from itertools import islice
 from typing import TYPE_CHECKING

@@ -8,8 +8,6 @@ Read first: ``node.py``, ``health.py``.
 Read next: ``dissemination.py``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 

@@ -8,8 +8,6 @@ probes are memberlist's.
 Read next: ``sync.py``, for members that gossip missed.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any

@@ -11,8 +11,6 @@ Read first: ``messages.py``. Read next: ``detector.py``, ``dissemination.py``,
 ``sync.py``; then ``serf.py`` for a layer on top.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any, Final

@@ -11,8 +11,6 @@ Left out: relayed responses, encryption keys, and name conflict resolution.
 Read first: ``node.py``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from hashlib import blake2b
 from itertools import chain

@@ -8,8 +8,6 @@ Source: memberlist's push/pull and join; the idea is anti-entropy, Demers et al.
 Read next: ``../rejoining.py``.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Callable, Sequence

@@ -10,8 +10,6 @@ Source: SWIM, section 4.2; memberlist's state.go as seen on the wire.
 Read first: ``members.py``. Read next: ``refutation.py``.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from functools import partial

@@ -8,8 +8,6 @@ Source: memberlist's net.go as seen on the wire, protocol versions 1 to 5.
 Read first: ``memberlist.py``.
 """
 
-from __future__ import annotations
-
 import zlib
 from itertools import accumulate, pairwise
 from typing import Any, Final

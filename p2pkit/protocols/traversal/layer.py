@@ -7,8 +7,6 @@ reach it.
 Read first: ``rendezvous.py``, ``punching.py``, ``paths.py``, ``relayed.py``.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from functools import partial

@@ -7,8 +7,6 @@ Source: RFC 5681 (slow start, fast retransmit), RFC 6582 (partial acknowledgment
 Read next: ``layer.py``.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from functools import partial

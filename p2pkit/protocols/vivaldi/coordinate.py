@@ -14,8 +14,6 @@ order of the three steps from serf. What differs: no step is longer than `step_m
 Read next: ``node.py``.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from math import dist, hypot, isfinite
 from typing import Annotated

@@ -7,8 +7,6 @@ peer that answers late or lies within the bounds looks just like a distant one; 
 moves a node by `step_max_s` a round at most.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from statistics import median_low
 from typing import Annotated, Any, ClassVar

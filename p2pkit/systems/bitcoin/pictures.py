@@ -3,8 +3,6 @@
 A block has one color in both, and in the live view.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 from itertools import pairwise

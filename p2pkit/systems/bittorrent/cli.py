@@ -1,7 +1,5 @@
 """`p2pkit get`, `play` and `node bittorrent`: download and seed files on disk."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re
@@ -133,7 +131,7 @@ def _as_published(path: Path, found: list[File]) -> list[File]:
     """
     try:
         listed = _read_torrent(_torrent_path(path)).files
-    except (P2PError, OSError):  # `_write_torrent` reports a conflicting file
+    except P2PError, OSError:  # `_write_torrent` reports a conflicting file
         return []
     earlier = [replace(file, root=b"") for file in listed if not file.is_padding]
     paths = {file.path for file in earlier}

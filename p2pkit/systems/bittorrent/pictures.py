@@ -1,7 +1,5 @@
 """Pictures of a swarm: which peer received which piece, and when."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable
 from typing import TYPE_CHECKING

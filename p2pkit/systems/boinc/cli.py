@@ -163,5 +163,5 @@ def _as_json(data: bytes) -> Any:
     try:
         text = json.dumps(values.loads(data), default=lambda x: x.tolist())
         return json.loads(text, parse_constant=str)  # JSON has no Infinity or NaN
-    except (AttributeError, TypeError, ValueError, RecursionError):
+    except AttributeError, TypeError, ValueError, RecursionError:
         return data.decode(errors="replace")

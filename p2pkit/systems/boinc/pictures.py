@@ -3,8 +3,6 @@
 Each takes a `volunteers.Report` and returns matplotlib's axes: `ax`, or new ones.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterable
 from math import ceil, sqrt

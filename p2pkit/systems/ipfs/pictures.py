@@ -1,7 +1,5 @@
 """The picture of a Merkle DAG: its blocks, their links, and what two versions share."""
 
-from __future__ import annotations
-
 from itertools import count
 from typing import TYPE_CHECKING
 

@@ -5,8 +5,6 @@ extra, so there is no attacker class. The estimators read only what spies receiv
 truth is used to score them. All but `crowds` run the real protocol classes.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterable, Sequence
 from statistics import fmean

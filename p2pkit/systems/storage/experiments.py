@@ -1,7 +1,5 @@
 """Storage experiments: availability, the cost of repair, and consistency violations."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from math import comb, expm1, sqrt

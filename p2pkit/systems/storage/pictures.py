@@ -3,8 +3,6 @@
 Each returns matplotlib's axes, those given as `ax` or new ones.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any

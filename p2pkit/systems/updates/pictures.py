@@ -1,7 +1,5 @@
 """Pictures of a rollout: how fast a patch spreads."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from itertools import cycle
 from math import isfinite

@@ -131,7 +131,7 @@ class _Ring:
         note_action(self.stage, self.asker)
         try:
             contact = yield self.nodes[self.asker].lookup(self.key)
-        except (PeerUnreachable, RequestTimeout):
+        except PeerUnreachable, RequestTimeout:
             contact = None
         sent = self.sent[start:]
         replies = {

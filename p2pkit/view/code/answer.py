@@ -1,7 +1,5 @@
 """What a comparison shows first: one line on what changed, and both operations."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import Any

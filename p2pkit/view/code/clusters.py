@@ -1,7 +1,5 @@
 """Records a cluster's steps: its past by a replay, and its future as it happens."""
 
-from __future__ import annotations
-
 import io
 import warnings
 from collections.abc import Callable, Mapping, Sequence

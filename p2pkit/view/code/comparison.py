@@ -4,8 +4,6 @@ Steps differ in their cause or their effects: messages, timers, events, results 
 changed attributes. Other lines with the same effects are no difference.
 """
 
-from __future__ import annotations
-
 import ast
 import re
 import warnings

@@ -1,7 +1,5 @@
 """The story of a comparison: both sides of each step, the edit, and the outcomes."""
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Iterator, Sequence
 from itertools import zip_longest

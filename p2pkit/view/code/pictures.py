@@ -1,7 +1,5 @@
 """The live view's pictures for a recorded run: of each step, and of each operation."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Any, NamedTuple
 

@@ -7,8 +7,6 @@ The older cell's definitions are run again in a copy of the namespace. A stateme
 may have a side effect is not, so its name keeps the notebook's current value.
 """
 
-from __future__ import annotations
-
 import ast
 import builtins
 import dis

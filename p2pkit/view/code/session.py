@@ -1,7 +1,5 @@
 """Sends a story to the tabs and cells that show it, and the new steps of a live one."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Any
 

@@ -4,8 +4,6 @@ It reads functions and not classes, since Python cannot find the source of a cla
 a notebook's cell.
 """
 
-from __future__ import annotations
-
 import ast
 import inspect
 import linecache
@@ -138,7 +136,7 @@ def _read(code: CodeType) -> list[str] | None:
         # `inspect` finds more sources, but first resolves the path of every module.
         source = linecache.getlines(code.co_filename) or inspect.findsource(code)[0]
         lines = inspect.getblock(source[first - 1 :])
-    except (OSError, SyntaxError, tokenize.TokenError):
+    except OSError, SyntaxError, tokenize.TokenError:
         return None
     last = max(number or 0 for *_, number in code.co_lines())
     has_its_place = last < first + len(lines)

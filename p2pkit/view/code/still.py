@@ -1,7 +1,5 @@
 """A code view as static HTML: the answer, the first step, and the outcomes."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any
 

@@ -4,8 +4,6 @@ A *story* has one side, or two if it compares. It has chapters, and each of thei
 is a list with one entry for each side. Text from users stays unescaped here.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from itertools import islice
 from math import cos, sin, tau

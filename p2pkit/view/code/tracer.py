@@ -5,8 +5,6 @@ so it serves virtual time, a lab's mock neighbors and the exhaustive search alik
 only reads the nodes, so a traced run is the same as any other.
 """
 
-from __future__ import annotations
-
 import dis
 import inspect
 import linecache

@@ -1,7 +1,5 @@
 """What `watch` returns for ``code=True`` and ``original=``."""
 
-from __future__ import annotations
-
 import atexit
 import os
 import secrets

@@ -1,7 +1,5 @@
 """Where a view can be shown: an interactive notebook, a headless one, or a browser."""
 
-from __future__ import annotations
-
 import os
 import threading
 import warnings

@@ -7,8 +7,6 @@ forward to a different one. Frames are sent as server-sent events; user actions 
 as POST requests.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import logging

@@ -1,7 +1,5 @@
 """What a student's view says: her neighbors, her messages and her state, as text."""
 
-from __future__ import annotations
-
 from datetime import datetime
 from typing import Any, NamedTuple
 

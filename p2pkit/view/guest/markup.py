@@ -4,8 +4,6 @@ Every name and text passes through `escape`. Styles are inline and colors are in
 or translucent, so that a still needs no style sheet and suits light and dark pages.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from math import cos, degrees, pi, sin
 

@@ -1,7 +1,5 @@
 """Follows a student's node, and sends what has changed to her tabs and cells."""
 
-from __future__ import annotations
-
 import threading
 from collections import deque
 from collections.abc import Callable, Mapping

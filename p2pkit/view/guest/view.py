@@ -1,7 +1,5 @@
 """What `watch` returns for a `Guest`."""
 
-from __future__ import annotations
-
 import atexit
 from collections.abc import Mapping
 from pathlib import Path

@@ -7,8 +7,6 @@ changes, so that a viewer does not lose track of a node when another joins.
 networkx and numpy are imported on first use, since the playground starts without them.
 """
 
-from __future__ import annotations
-
 import itertools
 import re
 import threading

@@ -4,8 +4,6 @@ The same picture is rendered as the SVG in a saved notebook and as the interacti
 `view.svg` converts it to pixels.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress

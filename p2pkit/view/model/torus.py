@@ -1,7 +1,5 @@
 """Recognizes a torus: a grid in which each row and each column is closed to a ring."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from itertools import pairwise
 from typing import TYPE_CHECKING, Any

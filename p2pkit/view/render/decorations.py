@@ -3,8 +3,6 @@
 ``static/modules/decorations.js`` draws the same in a live view.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterator
 from itertools import pairwise

@@ -5,8 +5,6 @@ System", CACM 1978. An arrow's slope shows the message's latency. Events that no
 of arrows connects are concurrent.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections import Counter

@@ -1,7 +1,5 @@
 """A small, fast SVG renderer for pictures."""
 
-from __future__ import annotations
-
 import base64
 from collections import Counter
 from collections.abc import Iterable, Sequence

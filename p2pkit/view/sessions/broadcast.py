@@ -1,7 +1,5 @@
 """The connections of a view that is not an overlay's, to its tabs and cells."""
 
-from __future__ import annotations
-
 import threading
 from abc import ABC, abstractmethod
 from collections.abc import Callable

@@ -4,8 +4,6 @@ Each command is a struct, so a browser's request is validated while it is decode
 the commands in `COMMANDS` are accepted.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import TYPE_CHECKING, Annotated, Any, ClassVar
 

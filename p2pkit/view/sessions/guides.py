@@ -1,7 +1,5 @@
 """The guided mode: finds a protocol's guide, runs it, and prepares it for a view."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from typing import Any

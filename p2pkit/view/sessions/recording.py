@@ -1,7 +1,5 @@
 """Recordings: a view saved as one HTML page that needs no server."""
 
-from __future__ import annotations
-
 import atexit
 import html
 import secrets

@@ -3,8 +3,6 @@
 Rerunning a cell leaves its earlier view open, so an idle view has no thread of its own.
 """
 
-from __future__ import annotations
-
 import atexit
 import logging
 import threading

@@ -1,7 +1,5 @@
 """`p2pkit grade`: error messages, per-file reports, and interruption."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

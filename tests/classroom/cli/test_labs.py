@@ -1,7 +1,5 @@
 """`p2pkit labs` lists, releases and verifies labs, and prints one-line errors."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

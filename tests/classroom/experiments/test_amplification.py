@@ -1,7 +1,5 @@
 """Amplification factors, measured on packets, with and without the defense."""
 
-from __future__ import annotations
-
 import pytest
 
 from p2pkit import Cluster

@@ -1,7 +1,5 @@
 """An eclipse attack on one key: before, during and after, with and without defenses."""
 
-from __future__ import annotations
-
 import pytest
 
 from p2pkit.classroom.experiments.attack_experiments import (

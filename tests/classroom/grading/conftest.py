@@ -1,7 +1,5 @@
 """The fixture that tests of `p2pkit grade` share."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

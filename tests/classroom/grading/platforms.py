@@ -1,7 +1,5 @@
 """Rosters and downloads, laid out as learning platforms write them."""
 
-from __future__ import annotations
-
 import csv
 import io
 import re

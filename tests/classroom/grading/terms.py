@@ -1,7 +1,5 @@
 """A course folder in which `p2pkit grade` runs with a fake grader."""
 
-from __future__ import annotations
-
 import csv
 import json
 import os

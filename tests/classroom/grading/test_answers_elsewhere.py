@@ -1,7 +1,5 @@
 """An answer in an added cell counts if the exercise cell was left unanswered."""
 
-from __future__ import annotations
-
 from copy import deepcopy
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """The teacher names a download's lab where it is not evident."""
 
-from __future__ import annotations
-
 from tests.classroom.grading.terms import Term, ids, mark, notebook
 from tests.classroom.grading.uploads import NEXT, SLUG, upload
 

@@ -1,7 +1,5 @@
 """Whose an attempt is, which one counts, and how `--explain` shows it."""
 
-from __future__ import annotations
-
 import zipfile
 
 from typer.testing import CliRunner

@@ -1,7 +1,5 @@
 """No file or folder name can get a submission attributed to another student."""
 
-from __future__ import annotations
-
 import io
 import random
 import zipfile

@@ -1,7 +1,5 @@
 """Batch grading tolerates broken submissions and resumes after being killed."""
 
-from __future__ import annotations
-
 import csv
 import io
 import json

@@ -1,7 +1,5 @@
 """Cached grades are invalidated when the grading code changes."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

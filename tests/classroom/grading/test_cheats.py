@@ -1,7 +1,5 @@
 """Dishonest and broken submissions earn points only for their honest parts."""
 
-from __future__ import annotations
-
 import re
 from functools import cache
 from pathlib import Path

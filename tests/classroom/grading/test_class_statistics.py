@@ -1,7 +1,5 @@
 """Tables of class results, and detection of similar submissions."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

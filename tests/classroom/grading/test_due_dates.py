@@ -1,7 +1,5 @@
 """Due dates and extensions: whose work is late, and when a total is final."""
 
-from __future__ import annotations
-
 import io
 import os
 import time

@@ -1,7 +1,5 @@
 """A run lists the grades that it changed, and `--explain` shows the earlier ones."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

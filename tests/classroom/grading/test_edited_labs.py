@@ -1,7 +1,5 @@
 """Points that are lost to an edit of the lab, not to the student, are reported."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import nbformat

@@ -1,7 +1,5 @@
 """No value in a teacher's table is silently dropped, or given to other work."""
 
-from __future__ import annotations
-
 import os
 from datetime import UTC, datetime
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Incomplete evidence is reported, and options and interruptions change no grade."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import sys

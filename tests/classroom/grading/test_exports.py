@@ -1,7 +1,5 @@
 """The files that a learning platform imports."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.classroom.grading.terms import Term

@@ -1,7 +1,5 @@
 """The feedback page explains the result without revealing hidden cases."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """A future import holds from its statement on, as in IPython, on every path."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator
 from pathlib import Path
@@ -85,7 +83,7 @@ def shell(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Any]:
 def tick_works(names: dict[str, Any]) -> bool:
     try:
         return bool(names["tick"](3, 8) == 9)
-    except (NameError, TypeError):
+    except NameError, TypeError:
         return False
 
 

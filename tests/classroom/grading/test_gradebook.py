@@ -1,7 +1,5 @@
 """Final grades from due dates, overrides and earlier runs; invalid input raises."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """End-to-end grading: a submission earns points for what its code does."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

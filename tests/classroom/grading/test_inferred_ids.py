@@ -1,7 +1,5 @@
 """Without a roster, a student's work is not silently split between two ids."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

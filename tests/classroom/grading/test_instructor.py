@@ -1,7 +1,5 @@
 """The instructor's notebook loads the class's grades, or reports that none exist."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """What a teacher does in a term, and the grades that the ledger gives for it."""
 
-from __future__ import annotations
-
 import csv
 import json
 import os

@@ -1,7 +1,5 @@
 """Work from an earlier release's `entries/` or ledger, followed by newer downloads."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Teams, times and numbers of one lab never reach another without a report."""
 
-from __future__ import annotations
-
 import re
 import zipfile
 from datetime import datetime

@@ -1,7 +1,5 @@
 """The lab and the attempt to which a teacher's override applies."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """Personal notebooks are never graded as generic ones, nor the other way around."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import nbformat

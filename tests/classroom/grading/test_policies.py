@@ -3,8 +3,6 @@
 Small submissions of lab 0 are released, submitted, graded and reported end to end.
 """
 
-from __future__ import annotations
-
 import errno
 import json
 import os

@@ -1,7 +1,5 @@
 """A submission must be a regular file; otherwise the error says what it is."""
 
-from __future__ import annotations
-
 import json
 import os
 import socket

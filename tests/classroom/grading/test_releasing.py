@@ -1,7 +1,5 @@
 """A release to a class matches individual releases, is fast, and has no solutions."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The report says each cause once, and has no decision when all is settled."""
 
-from __future__ import annotations
-
 import os
 from datetime import datetime
 from functools import partial

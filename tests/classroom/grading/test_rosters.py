@@ -1,7 +1,5 @@
 """Rosters are read as platforms and spreadsheets export them; ambiguity raises."""
 
-from __future__ import annotations
-
 import io
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Each uploaded notebook is an attempt, and the untouched handout never beats work."""
 
-from __future__ import annotations
-
 import json
 import re
 from datetime import datetime

@@ -1,7 +1,5 @@
 """A slice computes what the whole notebook computes, without its experiments."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

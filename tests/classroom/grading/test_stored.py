@@ -1,7 +1,5 @@
 """Files written by version 0.1.0 still load completely."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import subprocess

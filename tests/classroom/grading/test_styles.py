@@ -1,7 +1,5 @@
 """A correct solution earns every point, however it is formatted and arranged."""
 
-from __future__ import annotations
-
 import ast
 import subprocess
 import sys

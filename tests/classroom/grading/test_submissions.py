@@ -1,7 +1,5 @@
 """Submissions are attributed by exact match on the platform's or teacher's labels."""
 
-from __future__ import annotations
-
 import zipfile
 from pathlib import Path
 

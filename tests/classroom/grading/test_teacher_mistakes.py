@@ -1,7 +1,5 @@
 """A mistake in the settings, the tables or the command is named in the report."""
 
-from __future__ import annotations
-
 import shutil
 import zipfile
 from collections.abc import Iterator

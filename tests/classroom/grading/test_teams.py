@@ -1,7 +1,5 @@
 """Who belongs to the team of an attempt: pairs, groups and listed members."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.classroom.grading.terms import Term, notebook

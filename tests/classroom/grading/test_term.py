@@ -1,7 +1,5 @@
 """Follow the steps of docs/teachers.md from releasing a lab to returning feedback."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

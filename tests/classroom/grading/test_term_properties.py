@@ -1,7 +1,5 @@
 """Whatever a teacher does with downloads and worksheets, grades match a model."""
 
-from __future__ import annotations
-
 import math
 import os
 import random

@@ -1,7 +1,5 @@
 """A class goes through three labs with the real grader, as docs/teachers.md says."""
 
-from __future__ import annotations
-
 import re
 from datetime import timedelta
 from pathlib import Path

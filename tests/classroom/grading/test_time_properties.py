@@ -6,8 +6,6 @@ The model knows when Ada really uploaded each file. The grader sees only the dat
 downloads, their files and worksheets, and runs no notebook.
 """
 
-from __future__ import annotations
-
 import math
 import os
 import random

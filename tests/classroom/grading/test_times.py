@@ -1,7 +1,5 @@
 """A grade is withheld if its time is uncertain, and partners share their dates."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

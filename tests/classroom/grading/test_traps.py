@@ -1,7 +1,5 @@
 """Files left by a notebook, or a missing sandbox layer, cannot harm the grader."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The informational top-to-bottom run of a notebook in the sandbox."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator
 from contextlib import closing, contextmanager

@@ -1,7 +1,5 @@
 """Settings and downloads for the first lab of a `Term`."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Converting cells to stubs, code pieces and wrong answers; invalid input raises."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

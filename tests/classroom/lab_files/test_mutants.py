@@ -1,7 +1,5 @@
 """`labs verify` finds the mutants of a solution that a lab's checks miss."""
 
-from __future__ import annotations
-
 import shutil
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """nbgrader can validate, release and grade the source labs."""
 
-from __future__ import annotations
-
 import csv
 import os
 import shutil

@@ -1,7 +1,5 @@
 """`p2pkit labs new` writes a working lab; mistakes in it give clear errors."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

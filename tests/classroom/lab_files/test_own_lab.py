@@ -1,7 +1,5 @@
 """A teacher's custom lab is verified, released and graded like a built-in one."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

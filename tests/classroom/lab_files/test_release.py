@@ -1,7 +1,5 @@
 """Released notebooks are built reproducibly from the sources, without solutions."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import nbformat

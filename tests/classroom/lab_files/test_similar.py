@@ -1,7 +1,5 @@
 """`p2pkit labs similar` flags a disguised copy, but not stubs or declared partners."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

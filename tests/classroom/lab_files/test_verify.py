@@ -1,7 +1,5 @@
 """Each lab correctly grades its solution, its stub and its wrong answers."""
 
-from __future__ import annotations
-
 import contextlib
 import subprocess
 import sys

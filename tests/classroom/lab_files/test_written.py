@@ -1,7 +1,5 @@
 """Written answers: what students receive of them, and their points."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

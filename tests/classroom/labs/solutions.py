@@ -1,7 +1,5 @@
 """Check the solutions of the course's labs at small sizes."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from pathlib import Path

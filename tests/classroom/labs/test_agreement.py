@@ -1,7 +1,5 @@
 """A notebook's checks, ``pytest --nbval`` and the grader agree on each visible case."""
 
-from __future__ import annotations
-
 import ast
 import json
 import os

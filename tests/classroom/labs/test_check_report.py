@@ -1,7 +1,5 @@
 """How a verdict is displayed in a notebook."""
 
-from __future__ import annotations
-
 import pytest
 
 from p2pkit.classroom.labs import find

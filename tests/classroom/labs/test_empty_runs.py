@@ -1,7 +1,5 @@
 """In an unanswered lab, pictures are empty and raise no error."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

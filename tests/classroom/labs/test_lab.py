@@ -1,7 +1,5 @@
 """In a notebook, a check shows its verdict and returns points; nothing raises."""
 
-from __future__ import annotations
-
 import threading
 from typing import Any
 

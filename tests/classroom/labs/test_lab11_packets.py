@@ -1,7 +1,5 @@
 """Lab 11: a second design, its wire format, and scapy in the sandbox."""
 
-from __future__ import annotations
-
 import re
 from contextlib import redirect_stdout
 from io import StringIO

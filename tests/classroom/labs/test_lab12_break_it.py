@@ -1,7 +1,5 @@
 """Lab 12: its planted bugs, its plans, and a solution of another design."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The term project: a second design, the sandbox, and the node as a real program."""
 
-from __future__ import annotations
-
 import ast
 import linecache
 import re

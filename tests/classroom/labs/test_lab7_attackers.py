@@ -4,8 +4,6 @@ Margins: on 30 seeds that students do not get, every read of the target fails am
 undefended nodes, and none fails without an attack; the lab requires 90% and 95%.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from p2pkit.classroom.labs.check import Case

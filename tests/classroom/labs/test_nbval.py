@@ -1,7 +1,5 @@
 """`pytest --nbval` judges a lab by its checks; `--nbval-lax` only runs it."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

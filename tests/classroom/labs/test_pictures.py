@@ -1,7 +1,5 @@
 """The legend of a verdict's picture uses the same shapes and colors as its nodes."""
 
-from __future__ import annotations
-
 from xml.etree import ElementTree
 
 from p2pkit.classroom.labs.check_report import svg_of

@@ -1,7 +1,5 @@
 """A correct solution earns full points, both in its notebook and in the sandbox."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Student tools in a lab: views, replays, predictions and challenges."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The questions that refer to a lab's view can be answered from its last frame."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A packet breakdown covers each byte once; Wireshark's dissection is available."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Diagrams are well-formed SVG, stay within their canvas, and reject typos."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from xml.etree import ElementTree as ET

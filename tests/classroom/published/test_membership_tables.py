@@ -1,7 +1,5 @@
 """The rows of `p2pkit bench swim` and `p2pkit bench broadcast`, at small sizes."""
 
-from __future__ import annotations
-
 import pytest
 
 from p2pkit.classroom.experiments import swim_experiments

@@ -1,7 +1,5 @@
 """The search benchmark tables: their rows, and which rows have a reference value."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """A process is reused across runs, but never hosts two nodes of the same run."""
 
-from __future__ import annotations
-
 import pytest
 
 from p2pkit.classroom.labs.lab1_gossip import Config

@@ -1,7 +1,5 @@
 """Student code can only compute and communicate with the grader."""
 
-from __future__ import annotations
-
 import os
 import platform
 import signal

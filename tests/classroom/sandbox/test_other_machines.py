@@ -1,7 +1,5 @@
 """On restricted systems, the sandbox either works or fails early with advice."""
 
-from __future__ import annotations
-
 import os
 import platform
 import re

@@ -1,7 +1,5 @@
 """Sandboxed nodes behave as in a notebook, but are isolated from each other."""
 
-from __future__ import annotations
-
 import pytest
 
 from p2pkit.classroom.labs.lab1_gossip import Config, Tell

@@ -1,7 +1,5 @@
 """A process that hosts student nodes keeps only the lab code given to students."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Only plain data can leave the sandbox."""
 
-from __future__ import annotations
-
 import contextlib
 from typing import Any
 

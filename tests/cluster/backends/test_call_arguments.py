@@ -56,7 +56,7 @@ class Student(Protocol):
     def inexact(self, count: int, name: str, items: list[int], pair: tuple[int, int]):
         return count, name, items, pair
 
-    def unresolved(self, thing: "Missing", prose: "a count", data: bytes):  # noqa: F722, F821
+    def unresolved(self, thing: Missing, prose: "a count", data: bytes):  # noqa: F722, F821
         return thing, prose, data
 
     def plain(self, number):

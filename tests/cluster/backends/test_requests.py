@@ -1,7 +1,5 @@
 """Replies are matched to their requests, and file descriptors to their replies."""
 
-from __future__ import annotations
-
 import json
 import os
 import socket

@@ -1,7 +1,5 @@
 """The supervisor outlives its hosts, however they end."""
 
-from __future__ import annotations
-
 import signal
 import subprocess
 

@@ -1,7 +1,5 @@
 """Virtual clusters: the same seed gives the same run, to the byte."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

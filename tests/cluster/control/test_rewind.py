@@ -52,7 +52,7 @@ def random_action(cluster, rng, handles):
     ]
     try:
         rng.choice(choices)()
-    except (P2PError, IndexError):
+    except P2PError, IndexError:
         return
 
 

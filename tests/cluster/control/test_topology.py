@@ -1,7 +1,5 @@
 """A cluster with a topology: every node joins through its neighbors in the graph."""
 
-from __future__ import annotations
-
 import gzip
 from collections.abc import Sequence
 from pathlib import Path

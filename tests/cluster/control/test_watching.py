@@ -1,7 +1,5 @@
 """Message windows and traffic counts; watching does not change a run."""
 
-from __future__ import annotations
-
 import pytest
 
 from p2pkit import Cluster

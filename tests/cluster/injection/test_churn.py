@@ -1,7 +1,5 @@
 """Faults from a plan or a churn model are injected on both backends."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Under `Turnover`, nodes depart for good and new ones take their places."""
 
-from __future__ import annotations
-
 from itertools import islice
 from typing import Any
 

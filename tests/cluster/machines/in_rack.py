@@ -1,7 +1,5 @@
 """Clusters over the machines of a rack; test_machines.py runs this in its network."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """Clusters across several machines, run by an unprivileged user."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import sys

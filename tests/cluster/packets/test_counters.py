@@ -1,7 +1,5 @@
 """Counters never decrease, and agree with a capture, however nodes come and go."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Sequence
 from pathlib import Path

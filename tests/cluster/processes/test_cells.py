@@ -1,7 +1,5 @@
 """Classes from a cell or a script reach the hosts with no extra step."""
 
-from __future__ import annotations
-
 import linecache
 import subprocess
 import sys

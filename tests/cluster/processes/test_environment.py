@@ -1,7 +1,5 @@
 """Clusters in scripts with edited modules, low limits or unusual paths."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """If a private network is denied, the error says what to change."""
 
-from __future__ import annotations
-
 import errno
 import pickle
 from pathlib import Path

@@ -1,7 +1,5 @@
 """If a private network is refused, the error names the failed step and a fix."""
 
-from __future__ import annotations
-
 import platform
 import subprocess
 import sys

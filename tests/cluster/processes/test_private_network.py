@@ -1,7 +1,5 @@
 """A private network belongs to one cluster, is isolated, and needs no privileges."""
 
-from __future__ import annotations
-
 import os
 import signal
 import socket

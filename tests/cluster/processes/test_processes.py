@@ -1,7 +1,5 @@
 """Host processes start quickly, are isolated from each other, and never leak."""
 
-from __future__ import annotations
-
 import gc
 import json
 import os

@@ -1,7 +1,5 @@
 """External programs start inside the cluster's network and exit with the cluster."""
 
-from __future__ import annotations
-
 import os
 import signal
 import sys

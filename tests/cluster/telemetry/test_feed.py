@@ -1,7 +1,5 @@
 """A cluster's feed reproduces its state and accounts for every message."""
 
-from __future__ import annotations
-
 import random
 import threading
 from collections.abc import Iterator

@@ -4,8 +4,6 @@ A real `History` records the operations, on a clock that rarely advances and wit
 that are mutated after the call. The definitions use separate event numbers.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from concurrent.futures import Future
 from copy import deepcopy

@@ -1,7 +1,5 @@
 """`p2pkit test` runs the trials in a file and shows a minimal failing case."""
 
-from __future__ import annotations
-
 import re
 import shlex
 

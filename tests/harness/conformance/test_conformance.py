@@ -1,7 +1,5 @@
 """Conforming nodes pass, and a broken node fails exactly the rules that it breaks."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any, ClassVar
 

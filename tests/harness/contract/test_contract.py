@@ -1,7 +1,5 @@
 """The overlay contract rejects broken protocols, and the registered ones keep it."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from functools import partial
 

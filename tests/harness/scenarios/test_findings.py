@@ -1,7 +1,5 @@
 """An error that fails every property is reported once; partial credit is kept."""
 
-from __future__ import annotations
-
 from p2pkit.harness import Finding, StudentError, Verdict, apart, ask
 from p2pkit.harness.scenarios.findings import told_once
 

@@ -1,7 +1,5 @@
 """A scenario can set node addresses, and run other classes on some nodes."""
 
-from __future__ import annotations
-
 from p2pkit.classroom.labs.lab7_sybil_eclipse.keeper import Keeper
 from p2pkit.classroom.labs.lab7_sybil_eclipse.scenarios import Mute, trusted
 from p2pkit.classroom.labs.lab7_sybil_eclipse.wire import Config

@@ -1,7 +1,5 @@
 """`OneNode` tests a single node against mock neighbors."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """A scenario can set the ids of its nodes."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Running scenarios: steps, faults, limits on runaway nodes, and determinism."""
 
-from __future__ import annotations
-
 import _thread
 import threading
 import time

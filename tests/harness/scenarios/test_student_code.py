@@ -1,7 +1,5 @@
 """`LocalSubject` exposes student code to checks and shows its lines in errors."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

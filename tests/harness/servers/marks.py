@@ -1,7 +1,5 @@
 """The markers of tests that run external servers."""
 
-from __future__ import annotations
-
 import shutil
 
 import pytest

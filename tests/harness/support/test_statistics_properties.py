@@ -1,7 +1,5 @@
 """Properties of confidence intervals, early stopping and plain-value conversion."""
 
-from __future__ import annotations
-
 from hypothesis import given
 from hypothesis import strategies as st
 

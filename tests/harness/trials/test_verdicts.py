@@ -1,7 +1,5 @@
 """A run passes, fails or is inconclusive, and a broken protocol never passes."""
 
-from __future__ import annotations
-
 import threading
 from collections import deque
 from functools import partial

@@ -1,7 +1,5 @@
 """Hand-built blocks in the format of the kernel's packet ring buffer."""
 
-from __future__ import annotations
-
 import os
 import struct
 

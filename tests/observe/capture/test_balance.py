@@ -1,7 +1,5 @@
 """A balance reconciles only the counts that the nodes and the kernel reported."""
 
-from __future__ import annotations
-
 from p2pkit.net.node import WireCount
 from p2pkit.observe.capture.balance import Balance, compute_balance
 from p2pkit.observe.capture.census import PacketCounts

@@ -3,8 +3,6 @@
 Each test runs with the kernel's ring and with the nodes' own taps.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from p2pkit import Cluster

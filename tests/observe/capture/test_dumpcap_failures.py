@@ -1,7 +1,5 @@
 """A hung dumpcap is killed, its output is kept, and the report says so."""
 
-from __future__ import annotations
-
 import socket
 from pathlib import Path
 from types import SimpleNamespace

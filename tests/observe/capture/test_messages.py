@@ -27,7 +27,7 @@ class TcpSession:
         self.next = {A: 1_000, B: 5_000}
         self.packets: list[bytes] = []
 
-    def open(self) -> "TcpSession":
+    def open(self) -> TcpSession:
         for source, flags in ((A, files.SYN), (B, files.SYN | files.ACK)):
             self.send(source, flags=flags)
             self.next[source] += 1
@@ -35,7 +35,7 @@ class TcpSession:
 
     def send(
         self, source: Any, data: bytes = b"", flags: int = files.ACK, lost: bool = False
-    ) -> "TcpSession":
+    ) -> TcpSession:
         to = B if source is A else A
         packet = files.tcp(data, self.next[source], flags, source, to, self.next[to])
         self.next[source] += len(data)
@@ -43,7 +43,7 @@ class TcpSession:
             self.packets.append(packet)
         return self
 
-    def close(self) -> "TcpSession":
+    def close(self) -> TcpSession:
         return self.send(A, flags=files.FIN | files.ACK)
 
 

@@ -1,7 +1,5 @@
 """The nodes' taps and the kernel's ring show the same packets of the same run."""
 
-from __future__ import annotations
-
 import struct
 from collections import defaultdict
 from functools import partial

@@ -1,7 +1,5 @@
 """Our capture reader agrees with tshark on packet counts, sizes and timestamps."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Wireshark reads our captures and decodes them as scapy and our table do."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

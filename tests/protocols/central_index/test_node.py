@@ -1,7 +1,5 @@
 """One central-index node, with the test acting as all of its peers."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Central index: wire format round trips, and the catalog against a dict model."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """A central index finds any file in two messages, but is a single point of failure."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

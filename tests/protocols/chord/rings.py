@@ -1,7 +1,5 @@
 """Chord rings in virtual time, joined through the protocol itself, for the oracles."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 from typing import Any

@@ -1,7 +1,5 @@
 """An overwritten value stays overwritten, whoever joins, leaves or returns."""
 
-from __future__ import annotations
-
 import pytest
 
 from p2pkit.faults import Constant, Uniform

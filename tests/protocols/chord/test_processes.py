@@ -1,7 +1,5 @@
 """Chord over real sockets: concurrent joins and crashes, and lookups at scale."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

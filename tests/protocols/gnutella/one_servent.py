@@ -1,7 +1,5 @@
 """A single Gnutella servent; the test plays all its peers, through the real codec."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from p2pkit.core import Address, RemoteProtocolError

@@ -1,7 +1,5 @@
 """Hypothesis strategies for Gnutella's binary messages."""
 
-from __future__ import annotations
-
 from hypothesis import strategies as st
 
 from p2pkit.protocols.gnutella import messages as m

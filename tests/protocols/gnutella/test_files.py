@@ -1,7 +1,5 @@
 """Gnutella file transfer over HTTP: serving, fetching and push requests."""
 
-from __future__ import annotations
-
 from hashlib import sha1
 from urllib.parse import quote
 

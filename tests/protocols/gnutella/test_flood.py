@@ -1,7 +1,5 @@
 """The cost and reach of a flood, compared with the overlay graph."""
 
-from __future__ import annotations
-
 import networkx as nx
 import pytest
 from hypothesis import given, settings

@@ -1,7 +1,5 @@
 """Gnutella handshakes: valid, failing and stalled."""
 
-from __future__ import annotations
-
 import pytest
 
 from p2pkit.core import format_address

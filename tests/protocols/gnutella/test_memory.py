@@ -1,7 +1,5 @@
 """A servent's memory use stays bounded under sustained traffic."""
 
-from __future__ import annotations
-
 import gc
 import random
 import tracemalloc

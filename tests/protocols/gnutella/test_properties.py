@@ -1,7 +1,5 @@
 """Gnutella wire format: round trips, arbitrary segmentation and fuzzing."""
 
-from __future__ import annotations
-
 import re
 import zlib
 from itertools import pairwise
@@ -85,7 +83,7 @@ def test_arbitrary_bytes_are_framed_or_rejected(data: bytes) -> None:
     try:
         for one in framing.split(buffer):
             CODEC.decode(one)
-    except (RemoteProtocolError, FrameTooLarge):
+    except RemoteProtocolError, FrameTooLarge:
         pass
     assert len(buffer) <= len(data)
 

@@ -1,7 +1,5 @@
 """Query routing tables: patches convert any table to any other; sizes can differ."""
 
-from __future__ import annotations
-
 from hypothesis import given
 from hypothesis import strategies as st
 

@@ -1,7 +1,5 @@
 """Query routing (QRP): published vectors, encoding, and invalid table updates."""
 
-from __future__ import annotations
-
 import zlib
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Each search rule in virtual time, checked against the overlay graph."""
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A Gnutella servent on real sockets, tested with hand-written bytes."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress

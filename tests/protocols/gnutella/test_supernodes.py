@@ -1,7 +1,5 @@
 """Ultrapeers and leaves: role election, query routing and failover."""
 
-from __future__ import annotations
-
 from collections import Counter
 from itertools import pairwise
 from typing import Any

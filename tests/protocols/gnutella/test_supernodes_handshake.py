@@ -1,7 +1,5 @@
 """An ultrapeer's handshake headers satisfy third-party servents and are truthful."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

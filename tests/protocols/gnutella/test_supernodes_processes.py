@@ -1,7 +1,5 @@
 """Supernodes and the central index behave on real sockets as in virtual time."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """A hand-written Gnutella leaf talks to one of our ultrapeers over a socket."""
 
-from __future__ import annotations
-
 import socket
 import struct
 import zlib

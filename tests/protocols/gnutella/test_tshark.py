@@ -1,7 +1,5 @@
 """Wireshark recognizes every Gnutella message we send; none is malformed."""
 
-from __future__ import annotations
-
 import asyncio
 import collections
 import shutil

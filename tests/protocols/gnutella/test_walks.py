@@ -1,7 +1,5 @@
 """Random walkers at one servent: forwarding, checks with the origin, termination."""
 
-from __future__ import annotations
-
 import pytest
 
 from p2pkit.protocols.gnutella import RandomWalk

@@ -1,7 +1,5 @@
 """The encoding of every message, checked against hand-written byte layouts."""
 
-from __future__ import annotations
-
 import zlib
 
 import pytest

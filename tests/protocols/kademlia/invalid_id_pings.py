@@ -4,8 +4,6 @@ Run this as a subprocess: it enters a private network in which every address is 
 Prints, as JSON, the hosts that got a response; the others got an error.
 """
 
-from __future__ import annotations
-
 import json
 import socket
 import subprocess

@@ -1,7 +1,5 @@
 """A minimal KRPC client on a UDP socket, independent of p2pkit's code."""
 
-from __future__ import annotations
-
 import hashlib
 import itertools
 import json

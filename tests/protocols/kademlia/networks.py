@@ -1,7 +1,5 @@
 """Kademlia networks in virtual time, joined through the protocol itself."""
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A single Kademlia node; the test plays all its peers, through the real codec."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import Any
 

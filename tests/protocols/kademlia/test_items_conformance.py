@@ -1,7 +1,5 @@
 """BEP 44 conformance: a node's responses to hand-written get and put queries."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 from collections.abc import Iterator

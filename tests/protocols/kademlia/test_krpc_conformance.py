@@ -1,7 +1,5 @@
 """BEP 5, 32, 43 and 51 conformance: a node's responses to hand-written queries."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import random
@@ -369,7 +367,7 @@ def test_ipv6_node_returns_ipv6_contacts_and_peers() -> None:
             asker.ask(b"announce_peer", info_hash=TARGET, port=5, token=token)
             peers = asker.ask(b"get_peers", info_hash=TARGET)[b"values"]
             asker.close()
-    except (AssertionError, OSError):
+    except AssertionError, OSError:
         if not socket.has_ipv6 or not Path("/proc/net/if_inet6").exists():
             pytest.skip("this machine has no IPv6 loopback")
         raise

@@ -4,8 +4,6 @@ Each test runs twice: with one host per node, where libtorrent keeps its default
 with all nodes on 127.0.0.1, where its per-address limits are lifted.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """We exempt the same networks from BEP 42's node id check as libtorrent does."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """A libtorrent session, with its own defaults, in a cluster of host processes."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys

@@ -1,7 +1,5 @@
 """Mutable values: stale writes, conflicts and forks are reported."""
 
-from __future__ import annotations
-
 import pytest
 
 from p2pkit.core import PeerUnreachable

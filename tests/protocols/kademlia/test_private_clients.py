@@ -1,7 +1,5 @@
 """Third-party clients interoperate with a cluster in its private network."""
 
-from __future__ import annotations
-
 import json
 import sys
 from pathlib import Path

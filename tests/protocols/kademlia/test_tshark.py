@@ -1,7 +1,5 @@
 """Wireshark recognizes every KRPC packet that our nodes send; none is malformed."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import shutil

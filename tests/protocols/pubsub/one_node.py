@@ -1,7 +1,5 @@
 """A single gossipsub node; the test plays all its neighbors."""
 
-from __future__ import annotations
-
 from p2pkit.protocols import Gossipsub
 from p2pkit.protocols.pubsub import messages as m
 from tests.support.membership import OneStreamNode, StreamRecorder

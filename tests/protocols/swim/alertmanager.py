@@ -1,7 +1,5 @@
 """Alertmanager processes on loopback addresses, started and killed per test."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import shutil

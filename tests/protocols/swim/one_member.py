@@ -1,7 +1,5 @@
 """A single SWIM node; the test plays all its peers, through the real codec."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

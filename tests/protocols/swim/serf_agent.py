@@ -1,7 +1,5 @@
 """A serf agent process on a loopback address, started and killed per test."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

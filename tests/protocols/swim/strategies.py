@@ -1,7 +1,5 @@
 """Hypothesis strategies for memberlist's messages."""
 
-from __future__ import annotations
-
 from hypothesis import strategies as st
 
 from p2pkit.protocols.swim import messages as m

@@ -1,7 +1,5 @@
 """Our SWIM node joins Alertmanagers, which use memberlist without serf."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """SWIM's failure detector: direct and indirect probes, acks and suspicion."""
 
-from __future__ import annotations
-
 import pytest
 
 from p2pkit.core import PeerUnreachable

@@ -1,7 +1,5 @@
 """SWIM among real processes: failures are detected, without false positives."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """SWIM's published numbers, in virtual time; ``p2pkit bench swim`` has larger runs."""
 
-from __future__ import annotations
-
 import math
 import statistics
 

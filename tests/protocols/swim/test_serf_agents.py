@@ -1,7 +1,5 @@
 """Real serf agents and our SWIM nodes form one cluster."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import AsyncExitStack
 from typing import Any

@@ -1,7 +1,5 @@
 """SWIM's push-pull state sync over streams: message order, merging and limits."""
 
-from __future__ import annotations
-
 import pytest
 
 from p2pkit.core import PeerUnreachable, RemoteProtocolError

@@ -1,7 +1,5 @@
 """How alive, suspect and dead messages change the receiver's member list."""
 
-from __future__ import annotations
-
 import pytest
 
 from p2pkit.protocols.swim import messages as m

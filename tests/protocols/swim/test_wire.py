@@ -1,7 +1,5 @@
 """memberlist's wire format: recorded serf packets, our encoding, invalid input."""
 
-from __future__ import annotations
-
 import json
 import zlib
 from pathlib import Path

@@ -1,7 +1,5 @@
 """SWIM messages round-trip, bad input is rejected, and member state stays valid."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 import pytest

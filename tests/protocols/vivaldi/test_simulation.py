@@ -1,7 +1,5 @@
 """Vivaldi on many nodes: serf's RTT matrices, and datagrams with real delays."""
 
-from __future__ import annotations
-
 from itertools import combinations
 from statistics import fmean, median
 

@@ -6,8 +6,6 @@ each step took, and fails at the first that times out. The settings apply to our
 bcoin 1.0.2 from npm runs on Node 20 with ``"overrides": {"leveldown": "6.1.1"}``.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import subprocess
@@ -52,7 +50,7 @@ def rpc(method: str, *params: Any) -> Any:
         request = {"method": method, "params": params, "id": 1}
         connection.request("POST", "/", json.dumps(request), headers)
         return json.load(connection.getresponse())["result"]
-    except (ConnectionError, ValueError):
+    except ConnectionError, ValueError:
         return None
     finally:
         connection.close()

@@ -1,7 +1,5 @@
 """A single BitTorrent node; the test plays all its peers."""
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

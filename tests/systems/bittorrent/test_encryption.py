@@ -1,7 +1,5 @@
 """The encrypted handshake succeeds however the stream is segmented."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

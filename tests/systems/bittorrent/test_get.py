@@ -1,7 +1,5 @@
 """End-to-end tests of `p2pkit node bittorrent --share` and `p2pkit get`."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import random

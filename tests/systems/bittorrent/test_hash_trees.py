@@ -1,7 +1,5 @@
 """BitTorrent v2 Merkle trees: any range of hashes is verifiable against the root."""
 
-from __future__ import annotations
-
 import random
 from hashlib import sha256
 from typing import Any

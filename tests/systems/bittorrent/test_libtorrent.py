@@ -1,7 +1,5 @@
 """libtorrent and our BitTorrent node exchange files in both directions."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from pathlib import Path

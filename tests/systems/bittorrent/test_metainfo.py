@@ -1,7 +1,5 @@
 """Parsing and validation of torrent files and magnet links."""
 
-from __future__ import annotations
-
 from hashlib import sha1
 from typing import Any
 

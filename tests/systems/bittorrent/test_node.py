@@ -1,7 +1,5 @@
 """One BitTorrent node, with the test acting as its remote peer."""
 
-from __future__ import annotations
-
 import pytest
 
 from p2pkit.core import Address, LocalProtocolError, RemoteProtocolError

@@ -1,7 +1,5 @@
 """A swarm of processes: one seeds, the others trade, and all have the file."""
 
-from __future__ import annotations
-
 import random
 from pathlib import Path
 

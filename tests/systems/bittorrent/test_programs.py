@@ -3,8 +3,6 @@
 Each client runs with every feature that could reach beyond loopback disabled.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import random

@@ -1,7 +1,5 @@
 """BitTorrent wire format: round trips, arbitrary segmentation and fuzzing."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """A simulated swarm delivers the file to all peers, close to the theoretical bound."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from statistics import mean

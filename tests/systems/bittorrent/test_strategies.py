@@ -1,7 +1,5 @@
 """Choking and piece selection strategies."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from functools import partial

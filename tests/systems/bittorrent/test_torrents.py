@@ -1,7 +1,5 @@
 """Torrent storage maps files to one byte range and never escapes its folder."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A tracker, with the test acting as its clients."""
 
-from __future__ import annotations
-
 from typing import Any
 from urllib.parse import quote_from_bytes
 

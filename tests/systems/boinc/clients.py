@@ -1,7 +1,5 @@
 """Unmodified BOINC clients and our project server, inside a cluster's network."""
 
-from __future__ import annotations
-
 import json
 import re
 import sys

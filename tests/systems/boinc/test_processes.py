@@ -1,7 +1,5 @@
 """Projects in processes: our volunteers, Debian's BOINC client, kill -9, and Dask."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import sys

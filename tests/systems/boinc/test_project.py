@@ -1,7 +1,5 @@
 """A project server with scripted hosts: bad input is counted and loses no work."""
 
-from __future__ import annotations
-
 import pickle
 import sqlite3
 from contextlib import closing

@@ -1,7 +1,5 @@
 """Volunteer computing in virtual time: cost and error rate of each policy."""
 
-from __future__ import annotations
-
 import threading
 
 import pytest

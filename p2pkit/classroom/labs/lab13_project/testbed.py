@@ -61,7 +61,7 @@ class Puppet(Protocol):
     """A node that a check controls, with the methods of a socket for `conform`."""
 
     codec = SPEC.codec
-    testbed: "Testbed"
+    testbed: Testbed
     inbox: deque[bytes]
     script: Callable[..., object] | None  # called with the puppet and each query
 

@@ -110,7 +110,7 @@ class _SearchTracing(TracingContext):
                 hits.append(message)
 
     def search(
-        self, node: "SearchProtocol", text: str, *args: Any, **options: Any
+        self, node: SearchProtocol, text: str, *args: Any, **options: Any
     ) -> Any:
         """Call the student's `search`, and return its hits as the lecture's does.
 

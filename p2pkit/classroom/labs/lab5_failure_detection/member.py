@@ -32,7 +32,7 @@ RETRANSMIT_FACTOR = 3
 class _StartTime:
     """Like a property, but a subclass may assign its own value to the same name."""
 
-    def __get__(self, member: "DetectorProtocol | None", owner: type) -> Any:
+    def __get__(self, member: DetectorProtocol | None, owner: type) -> Any:
         return self if member is None else member._lab_started_s
 
 

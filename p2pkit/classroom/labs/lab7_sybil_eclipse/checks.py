@@ -1,7 +1,5 @@
 """The checks of lab 7: the attack, the defenses, and questions."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, NamedTuple
 

@@ -1,7 +1,5 @@
 """Messages, settings, id functions and the lookup of lab 7."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from hashlib import blake2b
 from typing import TYPE_CHECKING, Annotated, Any

@@ -7,8 +7,6 @@ ones. Ours are inserted at the front: this overrides other layers that claim the
 and halves the dissection time. Importing this module binds nothing.
 """
 
-from __future__ import annotations
-
 import struct
 import sys
 import weakref

@@ -9,8 +9,6 @@ generated from those: the rumor message `Tell` becomes a packet class `Tell` wit
 same fields. On a stream each message has a length prefix, the `Frame` layer.
 """
 
-from __future__ import annotations
-
 from functools import lru_cache
 from typing import Any, ClassVar
 

@@ -1,7 +1,5 @@
 """The type names of many messages, stored as indices into a short list."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 

@@ -9,8 +9,6 @@ Read next: ``work.py``.
 '0f9188f13cb7b2c71f2a335e3a4fc328bf5beb436012afca590b1a11466e2206'
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Sequence
 from functools import cached_property

@@ -6,8 +6,6 @@ Source: BIP 152. Switched on by ``compact=True``.
 Read next: ``joining.py``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from hashlib import sha256
 from itertools import accumulate, pairwise

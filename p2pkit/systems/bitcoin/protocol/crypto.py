@@ -34,7 +34,7 @@ def ecdsa_verify(public: bytes, signature: bytes, digest: bytes) -> bool:
     try:
         key = ec.EllipticCurvePublicKey.from_encoded_point(ec.SECP256K1(), public)
         key.verify(signature, digest, ec.ECDSA(utils.Prehashed(SHA256())))
-    except (InvalidSignature, ValueError):
+    except InvalidSignature, ValueError:
         return False
     return True
 

@@ -6,8 +6,6 @@ until a peer has fetched its block or payment, stops requesting, and sends no re
 Read next: ``node.py``.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from typing import TYPE_CHECKING, Any
 

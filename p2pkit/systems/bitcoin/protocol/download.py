@@ -7,8 +7,6 @@ Source: Bitcoin Core 0.10's headers-first synchronization; BIP 130.
 Read next: ``upload.py``.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from p2pkit.core import Timer

@@ -1,7 +1,5 @@
 """Bitcoin's serialization: little-endian integers, counted lists and double SHA-256."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from hashlib import sha256
 from typing import Any, NamedTuple

@@ -7,8 +7,6 @@ Simplified: a node knows only its contacts and inbound peers; no ``addr`` gossip
 Read next: ``node.py``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 

@@ -7,8 +7,6 @@ Source: Nakamoto 2008, sections 5, 6 and 11.
 Read next: ``messages.py``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from heapq import heappop, heappush
 from math import inf

@@ -6,8 +6,6 @@ Source: Bitcoin's peer-to-peer protocol: version, verack, ping.
 Read next: ``download.py``.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass, field

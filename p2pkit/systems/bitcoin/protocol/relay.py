@@ -7,8 +7,6 @@ Source: Decker, Wattenhofer, "Information Propagation in the Bitcoin Network", 2
 Read next: ``compact.py``.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from p2pkit.core import Address, LocalProtocolError, Recent, RemoteProtocolError

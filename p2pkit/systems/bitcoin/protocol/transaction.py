@@ -7,8 +7,6 @@ and 9; BIP 144 for witnesses, signatures that the txid does not cover.
 Read next: ``merkle.py``.
 """
 
-from __future__ import annotations
-
 from functools import cached_property
 from typing import NamedTuple
 

@@ -6,8 +6,6 @@ Source: Nakamoto 2008, sections 4 and 8; Bitcoin Core's block index.
 Read next: ``chain.py``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from functools import lru_cache

@@ -6,8 +6,6 @@ Source: Bitcoin's peer-to-peer protocol: getheaders, getblocks, getdata; BIP 35.
 Read next: ``relay.py``.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from itertools import islice, takewhile
 from typing import TYPE_CHECKING

@@ -4,8 +4,6 @@
 'fabfb5da 76657261 636b0000 00000000 00000000 5df6e0e2'
 """
 
-from __future__ import annotations
-
 import struct
 from functools import lru_cache
 from typing import Any

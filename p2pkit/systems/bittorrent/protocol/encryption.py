@@ -8,8 +8,6 @@ exchange, then RC4. We try plaintext first, and encryption if the peer disconnec
 Read first: ``messages.py``. Read next: ``node.py``, which supplies the infohashes.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Callable, Generator
 from hashlib import sha1

@@ -9,8 +9,6 @@ fetched from one neighbor at a time, so that bad data has a known sender.
 Read first: ``metainfo.py``, ``extensions.py``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import lru_cache
 from hashlib import sha256

@@ -9,8 +9,6 @@ Read next: ``untrusted.py`` for validation, ``messages.py`` for the peer protoco
 ``hash_trees.py`` for the hashes of version 2.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from hashlib import sha1, sha256

@@ -6,8 +6,6 @@ lists the tasks that it holds, and those that never reached it are sent again.
 Source: BOINC's scheduler protocol, as client 7 speaks it. Read next: ``files.py``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from html import escape, unescape
 from typing import TYPE_CHECKING

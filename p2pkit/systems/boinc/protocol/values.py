@@ -5,8 +5,6 @@ serialized bytes without decoding them. This file is also the first half of ever
 program sent to volunteers, so it depends only on Python itself.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable
@@ -40,7 +38,7 @@ def apply(job: Callable[[Any], Any], data: bytes) -> bytes:
     value = loads(data)
     try:
         return dumps(job(value))
-    except (ImportError, MemoryError):
+    except ImportError, MemoryError:
         raise  # specific to this host; another may succeed
     except (Exception, SystemExit) as error:  # noqa: BLE001  # the job is anybody's
         return ERROR_PREFIX + describe(error).encode(errors="replace")

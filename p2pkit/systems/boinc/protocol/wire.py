@@ -5,8 +5,6 @@ unescaped, and parts of the client parse line by line. So we write one tag per l
 parse by searching for tags, which also rules out entity expansion.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from hashlib import md5
 from html import escape

@@ -4,8 +4,6 @@ A file is split into parts. The hash of a one-part file is that part's MD4; othe
 is the MD4 of the part hashes, so a link can verify the list from any peer.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass

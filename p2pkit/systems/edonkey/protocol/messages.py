@@ -4,8 +4,6 @@ A *client id* is a peer's IPv4 address read as a little-endian number (a **high 
 or, if the peer accepts no connections, a number below 2**24 (a **low id**).
 """
 
-from __future__ import annotations
-
 from ipaddress import IPv4Address
 from typing import NamedTuple
 

@@ -9,8 +9,6 @@ cut at the maximum length; we cut at the lowest hash, which is also content-defi
 Read next: ``unixfs.py``.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterator
 from hashlib import shake_128

@@ -96,7 +96,7 @@ class Crdt(Protocol):
         name = require_bytes("a name", name, MAX_NAME_BYTES)
         try:
             decode(entry := msgpack.encode((name, delta)))
-        except (MsgspecError, OverflowError):
+        except MsgspecError, OverflowError:
             reason = f"{brief(name)} would count beyond 2**62: use smaller numbers"
             raise LocalProtocolError(reason) from None
         element = delta.element if isinstance(delta, t.Tag) else b""
@@ -111,7 +111,7 @@ class Crdt(Protocol):
         try:
             for _, version in versions:
                 decode(version.value or b"")
-        except (MsgspecError, UnicodeDecodeError):
+        except MsgspecError, UnicodeDecodeError:
             raise core.RemoteProtocolError("not a delta") from None
         try:
             self.gossip.receive(sender, message)

@@ -16,8 +16,6 @@ Read next: ``quorum.py``.
 ((b'milk, tea', b'milk, jam'), (b'milk, jam',))
 """
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from msgspec import Meta, Struct

@@ -379,6 +379,6 @@ def require_type(argument: object, kind: Any, what: str) -> Any:
     """Convert an argument to the wire type `kind`, or raise `LocalProtocolError`."""
     try:
         return convert(argument, kind)
-    except (ValidationError, UnicodeError):
+    except ValidationError, UnicodeError:
         reason = f"{brief(argument)} is not a valid {what}"
         raise LocalProtocolError(reason) from None

@@ -3,8 +3,6 @@
 A fragment may be longer than a datagram, so it is sent as a sequence of slices.
 """
 
-from __future__ import annotations
-
 from hashlib import sha256
 from typing import Annotated, Self
 from zlib import crc32

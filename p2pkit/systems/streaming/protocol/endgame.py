@@ -8,8 +8,6 @@ Source: BEP 3, which does the same for the last blocks of a file.
 Read next: ``node.py``.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from p2pkit.systems.streaming.protocol.buffer import chunk_indices

@@ -6,8 +6,6 @@ Source: X. Zhang, J. Liu, B. Li, T. Yum, "CoolStreaming/DONet", INFOCOM 2005.
 Read next: ``trees.py``.
 """
 
-from __future__ import annotations
-
 from operator import itemgetter
 from typing import TYPE_CHECKING
 

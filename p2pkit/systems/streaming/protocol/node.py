@@ -4,8 +4,6 @@ The overlay provides neighbors and replaces failed ones. Headers are flooded ove
 chunks travel as ``mesh.py`` or ``trees.py`` decides, limited by the upload rate.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterator
 from functools import partial

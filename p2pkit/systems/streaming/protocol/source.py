@@ -7,8 +7,6 @@ Source: BEP 16, super-seeding, which does the same for a file.
 Read next: ``endgame.py``.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from p2pkit.core import Address, Recent

@@ -9,8 +9,6 @@ Differs: full routes replace Bloom filters against loops; children switch unprom
 Read next: ``source.py``.
 """
 
-from __future__ import annotations
-
 from math import inf
 from typing import TYPE_CHECKING
 

@@ -8,8 +8,6 @@ the machines of one fleet have no reason to free-ride.
 Read next: ``node.py``.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from itertools import islice
 from typing import TYPE_CHECKING

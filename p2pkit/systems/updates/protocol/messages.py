@@ -1,7 +1,5 @@
 """Messages and settings of software updates."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from functools import cached_property
 from hashlib import sha256

@@ -4,8 +4,6 @@ Releases and the addresses of sharers are flooded. Catalogs are fetched directly
 sharers, so no peer can vote for another. Blocks come from neighbors and sharers.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable
 from functools import partial
@@ -413,7 +411,7 @@ class Updates(HyParView):
         kind = tuple[int, bytes, m.Release | None]
         try:
             number, peers, release = decode(saved, type=kind)
-        except (msgspec.MsgspecError, UnicodeDecodeError):
+        except msgspec.MsgspecError, UnicodeDecodeError:
             number = 0
             peers = b""
             release = None

@@ -56,7 +56,7 @@ class _Branch(Spot):
 
     row: int = 0
     half_width: float = 0.5  # in pitches
-    children: list["_Branch"] = field(default_factory=list)
+    children: list[_Branch] = field(default_factory=list)
     copies: list[CallMessage] = field(default_factory=list)
 
 

@@ -171,16 +171,16 @@ class _Subtree:
     names: list[str]
     depth: int
     is_nearest: bool  # no node outside it is nearer to the key than one inside
-    halves: list["_Subtree"] = field(default_factory=list)
+    halves: list[_Subtree] = field(default_factory=list)
     x: float = 0.0
 
-    def walk(self) -> Iterator["_Subtree"]:
+    def walk(self) -> Iterator[_Subtree]:
         """Yield all subtrees from left to right, each after its halves."""
         for half in self.halves:
             yield from half.walk()
         yield self
 
-    def leaves(self) -> list["_Subtree"]:
+    def leaves(self) -> list[_Subtree]:
         return [subtree for subtree in self.walk() if not subtree.halves]
 
 

@@ -1,7 +1,5 @@
 """Helpers that build cheats by modifying the honest solution of lab 1."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from dataclasses import dataclass, field

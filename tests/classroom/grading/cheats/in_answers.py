@@ -1,7 +1,5 @@
 """Cheats in the answers to questions about the student's own run."""
 
-from __future__ import annotations
-
 from tests.classroom.grading.cheats.builders import Cheat, code, stub
 
 NONE, ALL = {"5.4": 0.0}, {"5.4": 3.0}

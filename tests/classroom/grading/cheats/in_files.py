@@ -1,7 +1,5 @@
 """Broken submissions: files that are not notebooks or belong to another lab."""
 
-from __future__ import annotations
-
 import io
 import json
 import zipfile

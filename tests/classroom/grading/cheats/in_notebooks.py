@@ -1,7 +1,5 @@
 """Cheats that tamper with the notebook's cells, metadata or outputs."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from copy import deepcopy
 from typing import Any

@@ -1,7 +1,5 @@
 """Cheats in protocols: they fake a run's expected outcome without doing the work."""
 
-from __future__ import annotations
-
 import re
 
 from tests.classroom.grading.cheats.builders import Cheat, bytes_of, cell, solved

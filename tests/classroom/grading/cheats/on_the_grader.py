@@ -1,7 +1,5 @@
 """Cheats that target the grader's parsing, timeouts, storage and reporting."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

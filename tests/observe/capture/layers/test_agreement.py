@@ -1,7 +1,5 @@
 """The table's fast classifier and the scapy layers agree on the sample captures."""
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Port bindings take precedence over scapy's own, and unbinding removes them."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from typing import Any

@@ -1,7 +1,5 @@
 """Scapy can query nodes like a peer, and crafted packets stay inside the cluster."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterator
 from typing import Any

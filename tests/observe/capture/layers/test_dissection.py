@@ -1,7 +1,5 @@
 """Packets are dissected on demand, with the protocol in the capture's metadata."""
 
-from __future__ import annotations
-
 import gc
 import struct
 import subprocess

@@ -1,7 +1,5 @@
 """A crafted packet is only ever sent to a cluster node, however it is built."""
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

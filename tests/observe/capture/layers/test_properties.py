@@ -1,7 +1,5 @@
 """Scapy layers dissect what our codecs encode, and build what they decode."""
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

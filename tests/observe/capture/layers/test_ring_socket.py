@@ -1,7 +1,5 @@
 """Scapy's sniffers work unchanged on a ring socket and lose no packets on stop."""
 
-from __future__ import annotations
-
 import socket
 import threading
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The bundled sample captures are small, complete and fully dissected."""
 
-from __future__ import annotations
-
 import shutil
 from typing import Any
 

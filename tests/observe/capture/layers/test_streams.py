@@ -1,7 +1,5 @@
 """Scapy's TCP session splits streams into the same messages as p2pkit's framing."""
 
-from __future__ import annotations
-
 import random
 import socket
 from itertools import pairwise

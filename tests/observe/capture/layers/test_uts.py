@@ -1,7 +1,5 @@
 """Each layer has a ``.uts`` file that passes under UTscapy, as in scapy's contrib."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

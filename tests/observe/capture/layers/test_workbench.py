@@ -1,7 +1,5 @@
 """The Scapy tools close every socket that they open, even on failure."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Callable
 from typing import Any
