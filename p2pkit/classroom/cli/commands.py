@@ -1,4 +1,4 @@
-"""The options and help of ``lab`` and ``bench``, and a probe for ``doctor``."""
+"""The options and help of the smaller commands, and the probes for ``doctor``."""
 
 import platform
 from pathlib import Path
@@ -6,7 +6,7 @@ from typing import Annotated
 
 import typer
 
-from p2pkit.cli.guard import guarded
+from p2pkit.cli.guard import guarded, say
 from p2pkit.cli.options import parsed_with
 
 
@@ -87,6 +87,30 @@ def bench(
     options = {"variant": variant, "sites": sites, "k": k, "runs": runs, "seed": seed}
     passed = {name: value for name, value in options.items() if value is not None}
     run_bench(experiment, passed, others or [], as_json=as_json, out=out)
+
+
+@guarded
+def setup_libtorrent() -> None:
+    """Download libtorrent, the third-party client of lecture 5 and lab 13.
+
+    It goes into ~/.p2pkit/libtorrent, and then works offline. If no Python 3.11 to 3.13
+    is installed, uv downloads one for it.
+    """
+    from p2pkit.classroom.lectures import torrent_client
+
+    torrent_client.set_up_libtorrent()
+    say(f"libtorrent is ready, in {torrent_client.libtorrent_python()}")
+
+
+def probe_libtorrent() -> tuple[str, str, str]:
+    """Check whether `TorrentClient` has a Python with libtorrent."""
+    from p2pkit.classroom.lectures.torrent_client import libtorrent_python
+    from p2pkit.core import LabError
+
+    try:
+        return "ok", libtorrent_python(), ""
+    except LabError as error:
+        return "missing", "none", f"Optional, for lecture 5 and lab 13: {error}"
 
 
 def probe_grading() -> tuple[str, str, str]:

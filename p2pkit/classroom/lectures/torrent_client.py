@@ -2,35 +2,78 @@
 
 It speaks the Mainline DHT, as our Kademlia does, so it joins a cluster as it would the
 public DHT. It listens on loopback and knows only the peers that it is given.
+libtorrent has no build after Python 3.13, so it runs in a process of its own.
 """
 
-from collections.abc import Callable
-from typing import Any
+import ast
+import os
+import subprocess
+import sys
+import threading
+import weakref
+from pathlib import Path
+from queue import Empty, SimpleQueue
+from typing import IO, Any
 
 from p2pkit.core import Address, Id, LabError, format_address
 from p2pkit.core.errors import Closing
-from p2pkit.observe.graph import install_line
+from p2pkit.core.libraries import _quoted, load
 
 TIMEOUT_S = 20.0
 """Timeout for any operation of the client."""
 
-LOOPBACK_SETTINGS = {
-    "listen_interfaces": "127.0.0.1:0",
-    "enable_lsd": False,
-    "enable_upnp": False,
-    "enable_natpmp": False,
-    # Disable its Sybil limits: here all nodes run on one machine.
-    "dht_restrict_routing_ips": False,
-    "dht_restrict_search_ips": False,
-}
+SCRIPT = Path(__file__).with_name("libtorrent_process.py")
+PYTHON_VARIABLE = "P2PKIT_LIBTORRENT_PYTHON"
 
-# Its limit of 5 datagrams a second is per IP address, and on Windows and macOS a whole
-# cluster has the client's own address. There the limit allows for 32 nodes.
-_SHARED_HOST_SETTINGS = {"dht_block_ratelimit": 32 * 5}
+
+def _environment() -> Path:
+    return Path.home() / ".p2pkit" / "libtorrent"
+
+
+def set_up_libtorrent() -> None:
+    """Create the environment that the header of `SCRIPT` declares; this downloads."""
+    uv = load("uv", "clients").find_uv_bin()
+    command = [uv, "sync", "--script", str(SCRIPT), "--active", "--no-build"]
+    variables = os.environ | {"VIRTUAL_ENV": str(_environment())}
+    if subprocess.run(command, env=variables, check=False).returncode:
+        reason = (
+            "uv could not install libtorrent, for the reason above. It needs the "
+            "network, and Python 3.11 to 3.13 on the PATH if it cannot download one. "
+            f"Or set {PYTHON_VARIABLE} to a Python that has libtorrent."
+        )
+        raise LabError(reason)
+
+
+def libtorrent_python() -> str:
+    """Return the path of a Python that has libtorrent, or raise `LabError`; offline."""
+    program = "Scripts/python.exe" if sys.platform == "win32" else "bin/python"
+    chosen = os.environ.get(PYTHON_VARIABLE)
+    python = chosen or str(_environment() / program)
+    advice = f"To set it up, run: {_quoted(sys.executable)} -m p2pkit setup-libtorrent"
+    if chosen:
+        advice = f"Set {PYTHON_VARIABLE} to a Python that has it, or unset that."
+    elif not os.path.exists(python):
+        reason = f"libtorrent is not installed. {advice}"
+        raise LabError(reason)
+    command = [python, "-E", "-c", "import libtorrent"]
+    try:
+        run = subprocess.run(command, input=b"", capture_output=True, timeout=TIMEOUT_S)
+    except (OSError, subprocess.TimeoutExpired) as error:
+        why = str(error)
+    else:
+        if run.returncode == 0:
+            return python
+        lines = run.stderr.decode(errors="replace").splitlines()
+        why = lines[-1] if lines else f"exit status {run.returncode}"
+    reason = f"libtorrent does not load in {python} ({why}). {advice}"
+    raise LabError(reason)
 
 
 class TorrentClient(Closing):
     """A libtorrent session that joins the DHT on construction and leaves on `close`.
+
+    Run ``p2pkit setup-libtorrent`` once before, or set ``P2PKIT_LIBTORRENT_PYTHON`` to
+    a Python that has libtorrent.
 
     Parameters
     ----------
@@ -44,86 +87,111 @@ class TorrentClient(Closing):
     """
 
     def __init__(self, bootstrap: Address) -> None:
-        try:
-            import libtorrent
-        except ImportError as error:  # also if a shared library is missing
-            reason = (
-                f"libtorrent is not installed or does not load ({error}), so this step "
-                f"is skipped. On platforms that have it: {install_line('clients')}"
-            )
-            raise LabError(reason) from None
-        self._lt: Any = libtorrent
-        kinds = libtorrent.alert.category_t
-        mask = int(kinds.dht_notification | kinds.dht_operation_notification)
         where = format_address(bootstrap)
-        known = {"dht_bootstrap_nodes": where, "alert_mask": mask}
-        if bootstrap[0] == "127.0.0.1":
-            known |= _SHARED_HOST_SETTINGS
-        self._session: Any = self._lt.session({**LOOPBACK_SETTINGS, **known})
-        self._wait(libtorrent.dht_bootstrap_alert, f"join through {where}")
+        self._process = subprocess.Popen(
+            [libtorrent_python(), "-E", str(SCRIPT), where],  # -E: not our PYTHONPATH
+            bufsize=0,
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+        )
+        self._stop = weakref.finalize(self, _stop, self._process)
+        self._number = 0
+        self._lines: SimpleQueue[str] = SimpleQueue()
+        pipe = self._process.stdout, self._lines
+        threading.Thread(target=_read_lines, args=pipe, daemon=True).start()
+        try:
+            self._version, self._port = self._wait(f"join through {where}")
+        except BaseException:
+            self.close()
+            raise
 
     @property
     def version(self) -> str:
         """The libtorrent version, such as ``2.0.11``."""
-        return str(self._lt.__version__)
+        return str(self._version)
 
     @property
     def address(self) -> Address:
         """The address that the client listens on."""
-        return "127.0.0.1", int(self._session.listen_port())
+        return "127.0.0.1", int(self._port)
 
     def put(self, value: bytes) -> Id:
         """Store an immutable item, and return its key."""
-        key = self._session.dht_put_immutable_item(value)
-        self._wait(self._lt.dht_put_alert, "put", lambda alert: alert.target == key)
-        return Id.parse(key.to_bytes())
+        return Id.parse(self._call("put", value))
 
     def get(self, key: Id) -> Any:
         """Return the immutable item stored under `key`; None if it finds none."""
-        wanted = self._hash(key)
-        self._session.dht_get_immutable_item(wanted)
-        kind = self._lt.dht_immutable_item_alert
-        alert = self._wait(kind, "get", lambda alert: alert.target == wanted)
-        try:
-            item = alert.item["value"] if self.version.startswith("2.0") else alert.item
-        except RuntimeError:  # libtorrent 2.0 found none; 2.1 then has an empty one
-            return None
-        return None if item == b"" else item
+        return self._call("get", Id.parse(key).to_bytes(20, "big"))
 
     def announce(self, infohash: Id, port: int) -> None:
         """Start announcing a torrent at `port`; completion is not reported."""
-        self._session.dht_announce(self._hash(infohash), port, 0)
+        self._call("announce", Id.parse(infohash).to_bytes(20, "big"), int(port))
 
     def get_peers(self, infohash: Id) -> list[Address]:
         """Return the first peers that the client's DHT lookup finds for a torrent."""
-        wanted = self._hash(infohash)
-        self._session.dht_get_peers(wanted)
-        kind = self._lt.dht_get_peers_reply_alert
-        reply = self._wait(kind, "get_peers", lambda alert: alert.info_hash == wanted)
-        return list(reply.peers())
+        return list(self._call("get_peers", Id.parse(infohash).to_bytes(20, "big")))
 
     def close(self) -> None:
-        """Leave the DHT; the session shuts down in the background."""
-        if self._session is not None:
-            self._session.pause()
-        self._session = None
+        """Leave the DHT, and end the client's process."""
+        self._stop()
 
     def __repr__(self) -> str:
         return f"<TorrentClient: libtorrent {self.version}>"
 
-    def _hash(self, key: Id) -> Any:
-        return self._lt.sha1_hash(Id.parse(key).to_bytes(20, "big"))
+    def _call(self, operation: str, *arguments: Any) -> Any:
+        self._number += 1
+        request = f"{(self._number, operation, arguments)!a}\n"
+        try:
+            ast.literal_eval(request)
+        except (SyntaxError, ValueError):
+            reason = f"libtorrent cannot {operation} {arguments[0]!r}: pass bytes"
+            raise LabError(reason) from None
+        assert self._process.stdin is not None
+        try:
+            self._process.stdin.write(request.encode())
+        except (OSError, ValueError):  # the pipe is broken or closed
+            reason = f"libtorrent cannot {operation}: it has ended; start a new client"
+            raise LabError(reason) from None
+        return self._wait(operation)
 
-    def _wait(
-        self, kind: type[Any], what: str, fits: Callable[[Any], bool] = lambda _: True
-    ) -> Any:
-        """Return the next matching alert; raise if no alert arrives in `TIMEOUT_S`."""
-        while self._session.wait_for_alert(int(TIMEOUT_S * 1000)) is not None:
-            for alert in self._session.pop_alerts():
-                if isinstance(alert, kind) and fits(alert):
-                    return alert
+    def _wait(self, what: str) -> Any:
+        """Return the result of the latest request, skipping replies to earlier ones."""
+        last_line = "no message"
+        try:
+            while line := self._lines.get(timeout=TIMEOUT_S):
+                number, _, reply = line.partition(" ")
+                if number == str(self._number):
+                    result, error = ast.literal_eval(reply)
+                    if not error:
+                        return result
+                    reason = f"libtorrent cannot {what}: {error}"
+                    raise LabError(reason)
+                last_line = line.strip()
+        except Empty:
+            reason = (
+                f"libtorrent did not {what} within {TIMEOUT_S:g} s: is a cluster "
+                "running, and is the address that of one of its nodes?"
+            )
+            raise LabError(reason) from None
+        self.close()
         reason = (
-            f"libtorrent did not {what} within {TIMEOUT_S:g} s: is a cluster running, "
-            "and is the address that of one of its nodes?"
+            f"libtorrent cannot {what}: it has ended with status "
+            f"{self._process.returncode} ({last_line}); start a new client"
         )
         raise LabError(reason)
+
+
+def _read_lines(output: IO[bytes], lines: SimpleQueue[str]) -> None:
+    """Queue each line, and then an empty one: on Windows, a pipe has no timeout."""
+    with output:
+        for line in output:
+            lines.put(line.decode(errors="replace"))
+    lines.put("")
+
+
+def _stop(process: subprocess.Popen[bytes]) -> None:
+    assert process.stdin is not None
+    process.stdin.close()
+    process.kill()
+    process.wait()
