@@ -2,6 +2,8 @@
 
 import sys
 from pathlib import Path
+from types import ModuleType
+from typing import Any
 
 import pytest
 
@@ -10,6 +12,12 @@ from tests.docs.blocks import BLOCK, PAGE, matches
 from tests.support.strict_log import STRICT_LOG
 
 pytestmark = [pytest.mark.sockets, STRICT_LOG]
+
+
+def fixed_source(files: dict[str, str]) -> str:
+    """Return shared.py with the fix that the page gives."""
+    kept = files["shared.py"].partition("    def save(self)")[0]
+    return f"from ast import literal_eval\n{kept}{files['the end of shared.py']}"
 
 
 @pytest.mark.slow
@@ -27,12 +35,27 @@ def test_example_bug_is_found_and_the_documented_fix_passes(
     with pytest.raises(SystemExit):
         run_trials(tested, 100, None)
     found = capsys.readouterr().out
-    kept = files["shared.py"].partition("    def save(self)")[0]
-    file.write_text(
-        f"from ast import literal_eval\n{kept}{files['the end of shared.py']}"
-    )
+    file.write_text(fixed_source(files))
     monkeypatch.delitem(sys.modules, "shared")
     run_trials(tested, 100, None)
 
     assert matches(wrong, found), found
     assert matches(right, capsys.readouterr().out)
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(300)
+def test_the_search_of_the_fixed_example_is_complete(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    blocks = BLOCK.findall(PAGE.read_text(encoding="utf-8"))
+    files = {title: text for _, title, text in blocks if title}
+    shared = ModuleType("shared")
+    monkeypatch.setitem(sys.modules, "shared", shared)
+    exec(fixed_source(files), vars(shared))
+    names: dict[str, Any] = {}
+    exec(files["test_shared.py"], names)
+
+    result = names["trial"].explore(within_s=280)
+
+    assert result.outcome == "complete", result
