@@ -1,15 +1,24 @@
-"""An asyncio wrapper for a libtorrent session, and p2pkit nodes to test against it."""
+"""A libtorrent session in a child process, and p2pkit nodes to test against it."""
 
 import asyncio
 import hashlib
 import os
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
-from types import SimpleNamespace
-from typing import Any
+from contextlib import AsyncExitStack, contextmanager
+from pathlib import Path
+from typing import Any, Self
 
+import pytest
+
+from p2pkit.core import Address, LabError
 from p2pkit.net import Network
 from p2pkit.protocols import Kademlia
+from tests.support.libtorrent_process import LibtorrentProcess, find_libtorrent
+
+SESSION_SCRIPT = Path(__file__).with_name("libtorrent_session.py")
+
+CALL_TIMEOUT_S = 45.0
+"""Longer than two of the session's waits for an alert, whose errors say more."""
 
 RESPONSE_TIMEOUT_S = 20.0
 PORT = 0
@@ -25,134 +34,107 @@ SHARED_HOST = {
 Its limit of 5 datagrams a second is per address, so each node keeps that default."""
 
 
+def require_libtorrent() -> str:
+    """Return the path of a Python that has libtorrent, or skip the test.
+
+    With ``P2PKIT_REQUIRE_LIBTORRENT=1``, as in CI, the test fails instead.
+    """
+    try:
+        return find_libtorrent()
+    except LabError as error:
+        reason = str(error)
+    if os.environ.get("P2PKIT_REQUIRE_LIBTORRENT") == "1":
+        pytest.fail(f"P2PKIT_REQUIRE_LIBTORRENT is set, but: {reason}", pytrace=False)
+    pytest.skip(reason)
+
+
 class Client:
-    """One libtorrent session on a loopback address, bound to the running loop."""
+    """One libtorrent session on loopback; without libtorrent, the test is skipped.
 
-    def __init__(self, bootstrap: str, **settings: Any) -> None:
-        import libtorrent as lt
+    Methods that wait for peers are coroutines, so that our nodes run meanwhile.
+    """
 
-        self.lt = lt
-        categories = lt.alert.category_t
-        mask = categories.dht_notification | categories.dht_operation_notification
-        self._loop, self._woken = asyncio.get_running_loop(), asyncio.Event()
-        self.session = lt.session(
-            {
-                "listen_interfaces": "127.0.0.1:0",
-                "dht_bootstrap_nodes": bootstrap,
-                "enable_lsd": False,
-                "enable_upnp": False,
-                "enable_natpmp": False,
-                "alert_mask": int(mask),
-                **settings,
-            }
+    def __init__(self, bootstrap: str = "", **settings: Any) -> None:
+        self._process = LibtorrentProcess(
+            require_libtorrent(),
+            SESSION_SCRIPT,
+            "Session",
+            bootstrap,
+            settings,
+            timeout_s=CALL_TIMEOUT_S,
         )
-        self._alerts: list[Any] = []
-        self._table_size = 0
-        # A Python callback from libtorrent's thread could deadlock: it needs a Python
-        # lock while we wait for one of libtorrent's. The pipe stays open for late
-        # writes.
-        self._alert_fd, bell = os.pipe()
-        self._loop.add_reader(self._alert_fd, self._on_alert_fd)
-        self.session.set_alert_fd(bell)
 
-    def _on_alert_fd(self) -> None:
-        os.read(self._alert_fd, 1 << 10)
-        self._drain_alerts()
+    def __enter__(self) -> Self:
+        return self
 
-    def _drain_alerts(self) -> None:
-        self._alerts += [_copied(one) for one in self.session.pop_alerts()]
-        self._woken.set()
+    def __exit__(self, *exception: object) -> None:
+        self._process.close()
 
-    async def alert(
-        self, kind: type[Any], fits: Callable[[Any], bool] = lambda _: True
-    ) -> Any:
-        """Wait for a matching alert, then remove and return it."""
-        async with asyncio.timeout(RESPONSE_TIMEOUT_S):
-            while True:
-                for alert in self._alerts:
-                    if alert.kind is kind and fits(alert):
-                        self._alerts.remove(alert)
-                        return alert
-                self._woken.clear()
-                await self._woken.wait()
+    async def _wait_for(self, method: str, *args: Any) -> Any:
+        return await asyncio.to_thread(self._process.call, method, *args)
 
-    def close(self) -> None:
-        """Stop reading alerts; the session shuts down in the background."""
-        self._loop.remove_reader(self._alert_fd)
-        self.session.pause()
+    def listen_port(self) -> int:
+        """Return the port that the session listens on."""
+        return self._process.call("listen_port")
+
+    async def wait_until_joined(self) -> None:
+        """Wait until its DHT has bootstrapped."""
+        await self._wait_for("wait_until_joined")
 
     def table_size(self) -> int:
-        """Return the last reported routing table size, and request an update."""
-        self._drain_alerts()
-        kind = self.lt.dht_stats_alert
-        for alert in [alert for alert in self._alerts if alert.kind is kind]:
-            self._alerts.remove(alert)
-            self._table_size = sum(one["num_nodes"] for one in alert.routing_table)
-        self.session.post_dht_stats()
-        return self._table_size
+        """Return the number of nodes in its routing table."""
+        return self._process.call("table_size")
 
     async def get(self, key: bytes) -> Any:
-        """Fetch an immutable item; return None if it is not found."""
-        self.session.dht_get_immutable_item(self.lt.sha1_hash(key))
-        alert = await self.alert(
-            self.lt.dht_immutable_item_alert, lambda a: a.target == key
-        )
-        return alert.item
+        """Fetch an immutable item."""
+        return await self._wait_for("get", key)
 
     async def put(self, value: Any) -> tuple[bytes, int]:
         """Store an immutable item; return its key and how many nodes stored it."""
-        key = self.session.dht_put_immutable_item(value).to_bytes()
-        alert = await self.alert(self.lt.dht_put_alert, lambda a: a.target == key)
-        return key, alert.num_success
+        return await self._wait_for("put", value)
 
     async def get_mutable(self, public: bytes, salt: bytes = b"") -> Any:
         """Return the alert with the newest item that it found under a key."""
-        self.session.dht_get_mutable_item(public, salt)
-        return await self.alert(
-            self.lt.dht_mutable_item_alert,
-            lambda a: a.key == public and a.authoritative,
-        )
+        return await self._wait_for("get_mutable", public, salt)
 
     async def put_mutable(
         self, secret: bytes, public: bytes, value: bytes, salt: bytes = b""
     ) -> Any:
         """Store a mutable item under the next sequence number; return the alert."""
-        self.session.dht_put_mutable_item(
-            expand_secret_key(secret), public, value, salt
-        )
-        return await self.alert(self.lt.dht_put_alert, lambda a: a.public_key == public)
+        expanded = expand_secret_key(secret)
+        return await self._wait_for("put_mutable", expanded, public, value, salt)
 
     async def get_peers(self, infohash: bytes) -> list[tuple[str, int]]:
         """Return the first peers that it finds for a torrent."""
-        self.session.dht_get_peers(self.lt.sha1_hash(infohash))
-        alert = await self.alert(
-            self.lt.dht_get_peers_reply_alert, lambda a: a.info_hash == infohash
-        )
-        return list(alert.peers)
+        return await self._wait_for("get_peers", infohash)
 
     async def announce(self, infohash: bytes, port: int) -> None:
         """Start announcing a torrent; libtorrent does not signal completion."""
-        self.session.dht_announce(self.lt.sha1_hash(infohash), port, 0)
+        await self._wait_for("announce", infohash, port)
 
+    def add_torrent(self, source: bytes | str, folder: Path) -> None:
+        """Download or seed, given a torrent file's content or a magnet link."""
+        self._process.call("add_torrent", source, str(folder))
 
-FIELDS = (
-    "authoritative", "info_hash", "item", "key", "num_success", "peers", "public_key",
-    "routing_table", "seq", "target",
-)  # fmt: skip
-"""The alert attributes that are copied, where present."""
+    def connect_peer(self, address: Address) -> None:
+        """Connect to a peer of the torrent."""
+        self._process.call("connect_peer", *address)
 
+    def is_seeding(self) -> bool:
+        """Return whether it has the whole torrent."""
+        return self._process.call("is_seeding")
 
-def _copied(alert: Any) -> Any:
-    """Copy an alert's fields, since the next `pop_alerts` invalidates it."""
-    found: dict[str, Any] = {"kind": type(alert)}
-    for name in FIELDS:
-        value = getattr(alert, name, None)
-        value = value() if callable(value) else value
-        if hasattr(value, "to_bytes") and not isinstance(value, int):
-            value = value.to_bytes()
-        is_key = name in ("key", "public_key") and value is not None
-        found[name] = bytes(value) if is_key else value
-    return SimpleNamespace(**found)
+    async def wait_until_written(self) -> None:
+        """Wait until the torrent is complete and flushed to disk."""
+        await self._wait_for("wait_until_written")
+
+    def create_torrent(self, folder: Path) -> bytes:
+        """Return its torrent file for a folder, with versions 1 and 2 in one."""
+        return self._process.call("create_torrent", str(folder))
+
+    def parse_torrent(self, torrent: bytes) -> Any:
+        """Return the info_hash, name, num_pieces and total_size that it reads."""
+        return self._process.call("parse_torrent", torrent)
 
 
 def expand_secret_key(secret: bytes) -> bytes:
@@ -168,11 +150,11 @@ class MixedDht:
 
     def __init__(self, runner: asyncio.Runner) -> None:
         self.runner = runner
+        self.resources = AsyncExitStack()
 
     async def open(self, hosts: list[str], settings: dict[str, Any]) -> None:
         """Start and join our nodes, then let the client join through the first."""
-        self.network = Network(seed=7)
-        await self.network.__aenter__()
+        self.network = await self.resources.enter_async_context(Network(seed=7))
         self.nodes = [
             self.network.add(f"n{i:02}", Kademlia, (host, PORT))
             for i, host in enumerate(hosts)
@@ -181,13 +163,8 @@ class MixedDht:
             known = [self.nodes[0].me.address] if i else []
             await self.network.run(node.protocol.bootstrap(known), RESPONSE_TIMEOUT_S)
         host, port = self.nodes[0].me.address
-        self.client = Client(f"{host}:{port}", **settings)
-        await self.client.alert(self.client.lt.dht_bootstrap_alert)
-
-    async def close(self) -> None:
-        """Close the client and the network."""
-        self.client.close()
-        await self.network.__aexit__(None, None, None)
+        self.client = self.resources.enter_context(Client(f"{host}:{port}", **settings))
+        await self.client.wait_until_joined()
 
     def wait(self, condition: Callable[[], bool]) -> bool:
         """Wait until a condition holds; False if it does not in time."""
@@ -203,10 +180,11 @@ class MixedDht:
 @contextmanager
 def world(hosts: list[str], **settings: Any) -> Iterator[MixedDht]:
     """Yield our nodes on `hosts` and a client that has joined them."""
+    require_libtorrent()
     with asyncio.Runner() as runner:
         made = MixedDht(runner)
-        runner.run(made.open(hosts, settings))
         try:
+            runner.run(made.open(hosts, settings))
             yield made
         finally:
-            runner.run(made.close())
+            runner.run(made.resources.aclose())

@@ -19,6 +19,7 @@ from p2pkit.protocols.gnutella.rules import Courses
 from p2pkit.protocols.kademlia.krpc import KrpcCodec, write
 from p2pkit.protocols.swim.messages import Ping
 from tests.protocols.swim.serf_agent import SERF, SerfAgent
+from tests.support.libtorrent_client import Client
 
 pytestmark = pytest.mark.sockets
 
@@ -102,15 +103,12 @@ def test_serf_agent_passes_the_conformance_checks() -> None:
     assert [one for one in asyncio.run(examine()) if one.unlike] == []
 
 
+@pytest.mark.slow
 def test_libtorrent_passes_the_conformance_checks(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
-    lt = pytest.importorskip("libtorrent", reason="pip install -e '.[clients]'")
-    only_here = {"enable_lsd": False, "enable_upnp": False, "enable_natpmp": False}
-    listens = {"listen_interfaces": "127.0.0.1:0", "dht_bootstrap_nodes": ""}
-    session = lt.session(only_here | listens)
-
-    run_conform("kademlia", format_address(("127.0.0.1", session.listen_port())))
+    with Client() as client:
+        run_conform("kademlia", format_address(("127.0.0.1", client.listen_port())))
 
     output = capsys.readouterr().out
     assert "violated" not in output

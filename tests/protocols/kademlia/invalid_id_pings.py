@@ -14,6 +14,7 @@ from bencode2 import bdecode, bencode
 
 from p2pkit.cluster.processes.private import enter_private_network
 from tests.protocols.kademlia.krpc_client import OWN_ID
+from tests.support.libtorrent_client import Client
 
 PORT = 6881
 TRIES, TRY_S = 40, 0.25  # the socket opens before the DHT starts
@@ -47,20 +48,9 @@ def main() -> None:
     for version in ("-4", "-6"):
         command = ["ip", version, "route", "add", "local", "default", "dev", "lo"]
         subprocess.run(command, check=True)
-    import libtorrent as lt  # after entering the network: it starts threads
-
-    session = lt.session(
-        {
-            "listen_interfaces": f"127.0.0.1:{PORT},[::1]:{PORT}",
-            "dht_bootstrap_nodes": "",
-            "dht_enforce_node_id": True,
-            "enable_lsd": False,
-            "enable_upnp": False,
-            "enable_natpmp": False,
-        }
-    )
-    sys.stdout.write(json.dumps([h for h in sys.argv[1:] if answer_to(h) == b"r"]))
-    session.pause()
+    listen = f"127.0.0.1:{PORT},[::1]:{PORT}"
+    with Client(listen_interfaces=listen, dht_enforce_node_id=True):
+        sys.stdout.write(json.dumps([h for h in sys.argv[1:] if answer_to(h) == b"r"]))
 
 
 if __name__ == "__main__":

@@ -17,11 +17,6 @@ from tests.support.libtorrent_client import SHARED_HOST, MixedDht, world
 
 pytestmark = pytest.mark.sockets
 
-
-pytest.importorskip(
-    "libtorrent", reason="libtorrent has no wheel here: pip install -e '.[clients]'"
-)
-
 LAYOUTS = {
     # By default, libtorrent's routing table accepts one node per /24 network.
     "own hosts": ([f"127.40.{i}.1" for i in range(32)], {}),
@@ -46,7 +41,7 @@ def test_client_fills_its_routing_table_from_our_nodes(both: MixedDht) -> None:
 
 
 def test_client_is_added_to_our_routing_tables(both: MixedDht) -> None:
-    client = "127.0.0.1", both.client.session.listen_port()
+    client = "127.0.0.1", both.client.listen_port()
 
     assert both.wait(
         lambda: any(
@@ -59,7 +54,7 @@ def test_client_is_added_to_our_routing_tables(both: MixedDht) -> None:
 
 def test_client_answers_sample_infohashes(both: MixedDht) -> None:
     node = both.nodes[3].protocol
-    address = "127.0.0.1", both.client.session.listen_port()
+    address = "127.0.0.1", both.client.listen_port()
     client = Contact(both(node.ping(address)), address)
 
     assert isinstance(both(node.sample_infohashes(client)), list)

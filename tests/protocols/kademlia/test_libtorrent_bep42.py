@@ -9,11 +9,9 @@ import pytest
 
 from p2pkit.protocols.kademlia import hardened
 from tests.protocols.kademlia.krpc_client import OWN_ID
+from tests.support.libtorrent_client import require_libtorrent
 from tests.support.private_network import needs_private_network
 
-pytest.importorskip(
-    "libtorrent", reason="libtorrent has no wheel here: pip install -e '.[clients]'"
-)
 pytestmark = [
     pytest.mark.sockets,
     needs_private_network,
@@ -32,13 +30,14 @@ HOSTS = [
 
 @pytest.mark.slow
 def test_libtorrent_exempts_the_networks_that_we_exempt() -> None:
+    require_libtorrent()
     command = [
         sys.executable,
         "-m",
         "tests.protocols.kademlia.invalid_id_pings",
         *HOSTS,
     ]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=15)
+    done = subprocess.run(command, capture_output=True, text=True, timeout=45)
     assert done.returncode == 0, done.stderr
 
     misfit = int.from_bytes(OWN_ID, "big")

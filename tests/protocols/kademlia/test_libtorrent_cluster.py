@@ -4,7 +4,6 @@ import asyncio
 import os
 import sys
 from collections.abc import Callable, Iterator
-from typing import Any
 
 import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
@@ -12,51 +11,34 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from p2pkit import Cluster
 from p2pkit.core import Id, format_address
 from p2pkit.protocols import Kademlia
-from tests.support.libtorrent_client import RESPONSE_TIMEOUT_S, Client
-
-pytest.importorskip(
-    "libtorrent", reason="libtorrent has no wheel here: pip install -e '.[clients]'"
+from tests.support.libtorrent_client import (
+    RESPONSE_TIMEOUT_S,
+    Client,
+    require_libtorrent,
 )
+
 pytestmark = [
     pytest.mark.sockets,
+    pytest.mark.slow,
     pytest.mark.skipif(
         sys.platform != "linux", reason="its defaults want a /24 for each node"
     ),
 ]
 
 
-class ExternalClient:
-    """A libtorrent client with its own event loop, separate from the cluster."""
-
-    def __init__(self, cluster: Cluster) -> None:
-        self.runner = asyncio.Runner()
-        self.client: Client = self(self._join(format_address(cluster.addresses[0])))
-
-    async def _join(self, bootstrap: str) -> Client:
-        client = Client(bootstrap)
-        await client.alert(client.lt.dht_bootstrap_alert)
-        return client
-
-    def __call__(self, work: Any) -> Any:
-        return self.runner.run(work)
-
-    def close(self) -> None:
-        self.client.close()
-        self.runner.close()
-
-
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[Cluster]:
+    require_libtorrent()
     with Cluster(Kademlia, 32, processes=4, seed=7, progress="none") as cluster:
         cluster.wait_ready()
         yield cluster
 
 
 @pytest.fixture(scope="module")
-def stranger(cluster: Cluster) -> Iterator[ExternalClient]:
-    stranger = ExternalClient(cluster)
-    yield stranger
-    stranger.close()
+def client(cluster: Cluster) -> Iterator[Client]:
+    with Client(format_address(cluster.addresses[0])) as client:
+        asyncio.run(client.wait_until_joined())
+        yield client
 
 
 def wait(cluster: Cluster, holds: Callable[[], object]) -> None:
@@ -64,15 +46,15 @@ def wait(cluster: Cluster, holds: Callable[[], object]) -> None:
 
 
 def test_client_adds_cluster_nodes_to_its_routing_table(
-    cluster: Cluster, stranger: ExternalClient
+    cluster: Cluster, client: Client
 ) -> None:
-    wait(cluster, lambda: stranger.client.table_size() >= 8)
+    wait(cluster, lambda: client.table_size() >= 8)
 
 
 def test_cluster_nodes_add_the_client_to_their_routing_tables(
-    cluster: Cluster, stranger: ExternalClient
+    cluster: Cluster, client: Client
 ) -> None:
-    port = stranger.client.session.listen_port()
+    port = client.listen_port()
 
     def is_known() -> bool:
         edges = (edge for node in cluster.snapshot().nodes for edge in node.edges)
@@ -82,19 +64,19 @@ def test_cluster_nodes_add_the_client_to_their_routing_tables(
 
 
 def test_immutable_items_are_exchanged_in_both_directions(
-    cluster: Cluster, stranger: ExternalClient
+    cluster: Cluster, client: Client
 ) -> None:
     ours = cluster[3].put(b"from us")
-    theirs, taken = stranger(stranger.client.put(b"from it"))
+    theirs, taken = asyncio.run(client.put(b"from it"))
 
-    assert stranger(stranger.client.get(ours.to_bytes(20, "big"))) == b"from us"
+    assert asyncio.run(client.get(ours.to_bytes(20, "big"))) == b"from us"
     assert taken >= 7
     for index in (2, 30):
         assert cluster[index].get(Id.parse(theirs)) == b"from it"
 
 
 def test_mutable_items_are_exchanged_in_both_directions(
-    cluster: Cluster, stranger: ExternalClient
+    cluster: Cluster, client: Client
 ) -> None:
     pairs = [Ed25519PrivateKey.generate() for _ in range(2)]
     (ours, our_key), (theirs, their_key) = (
@@ -103,24 +85,22 @@ def test_mutable_items_are_exchanged_in_both_directions(
 
     for number, value in enumerate((b"first", b"second"), 1):
         cluster[number].put_mutable(ours, value, seq=number)
-        found = stranger(stranger.client.get_mutable(our_key))
+        found = asyncio.run(client.get_mutable(our_key))
         assert (found.item, found.seq) == (value, number)
 
-        put = stranger(stranger.client.put_mutable(theirs, their_key, value))
+        put = asyncio.run(client.put_mutable(theirs, their_key, value))
         assert put.num_success >= 7
         item = cluster[9].get_mutable(their_key)
         assert (item.value, item.seq) == (value, number)
 
 
-def test_announced_peers_are_found_both_ways(
-    cluster: Cluster, stranger: ExternalClient
-) -> None:
+def test_announced_peers_are_found_both_ways(cluster: Cluster, client: Client) -> None:
     ours, theirs = os.urandom(20), os.urandom(20)
 
     cluster[5].announce(Id.parse(ours), 6999)
-    stranger(stranger.client.announce(theirs, 51413))
+    asyncio.run(client.announce(theirs, 51413))
 
-    found = stranger(stranger.client.get_peers(ours))
+    found = asyncio.run(client.get_peers(ours))
     assert (cluster.addresses[5][0], 6999) in found
     wait(cluster, lambda: cluster[17].get_peers(Id.parse(theirs)))
     assert cluster[17].get_peers(Id.parse(theirs)) == [("127.0.0.1", 51413)]

@@ -11,6 +11,7 @@ from p2pkit.core import format_address
 from p2pkit.protocols import Kademlia
 from p2pkit.protocols.swim import Swim
 from tests.protocols.swim.serf_agent import SERF
+from tests.support.libtorrent_client import SESSION_SCRIPT, require_libtorrent
 from tests.support.private_network import needs_private_network
 
 pytestmark = [
@@ -65,35 +66,22 @@ def test_call_command_gets_a_value_in_the_private_network() -> None:
 
 
 LIBTORRENT = """
-import sys, libtorrent as lt
-session = lt.session({
-    "listen_interfaces": "127.9.9.9:6881", "dht_bootstrap_nodes": sys.argv[1],
-    "enable_lsd": False, "enable_upnp": False, "enable_natpmp": False,
-    "alert_mask": lt.alert.category_t.dht_notification
-    | lt.alert.category_t.dht_operation_notification,
-})
-def alert(kind):
-    while True:
-        session.wait_for_alert(10_000)
-        for one in session.pop_alerts():
-            if isinstance(one, kind):
-                return one
-alert(lt.dht_bootstrap_alert)
-session.dht_get_immutable_item(lt.sha1_hash(bytes.fromhex(sys.argv[2])))
-print("found", alert(lt.dht_immutable_item_alert).item, flush=True)
+import sys
+from libtorrent_session import Session
+session = Session(sys.argv[1], {"listen_interfaces": "127.9.9.9:6881"})
+session.wait_until_joined()
+print("found", session.get(bytes.fromhex(sys.argv[2])), flush=True)
 """
 
 
 @pytest.mark.slow
 def test_libtorrent_gets_a_value_in_the_private_network() -> None:
-    pytest.importorskip(
-        "libtorrent", reason="libtorrent has no wheel here: pip install -e '.[clients]'"
-    )
+    python = require_libtorrent()
     with Cluster(Kademlia, nodes=16, seed=7, network="private") as cluster:
         cluster.wait_ready()
         key = cluster[3].put(b"from us")
         first = format_address(cluster.addresses[0])
-        argv = [sys.executable, "-c", LIBTORRENT, first, key.to_bytes(20, "big").hex()]
+        argv = [python, "-c", LIBTORRENT, first, key.to_bytes(20, "big").hex()]
 
-        with cluster.spawn(argv) as client:
+        with cluster.spawn(argv, cwd=SESSION_SCRIPT.parent) as client:
             assert client.wait_line("found", 60) == "found b'from us'"

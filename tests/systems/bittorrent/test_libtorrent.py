@@ -2,6 +2,8 @@
 
 import asyncio
 import random
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
@@ -21,41 +23,36 @@ from p2pkit.systems.bittorrent.service.torrents import (
     open_store,
 )
 from p2pkit.systems.bittorrent.service.trackers import Announcer, join_dht
-from tests.support.libtorrent_client import Client
+from tests.support.libtorrent_client import Client, require_libtorrent
 from tests.support.sizes import large
 
 pytestmark = pytest.mark.sockets
 
-
-lt = pytest.importorskip("libtorrent", reason="no wheel: pip install -e '.[clients]'")
-
 TIMEOUT_S = 20.0
 OUR_ADDRESS, CLIENT_HOST = ("127.0.0.5", 0), "127.0.0.6"
+
+type StartClient = Callable[..., Client]
 
 
 def quiet(size: int) -> None:
     """Ignore progress updates."""
 
 
-def client(
-    bootstrap: str = "",
-    *,
-    enable_dht: bool = False,
-    listen: str = f"{CLIENT_HOST}:0",
-    **settings: Any,
-) -> Client:
-    """Return a session that finds peers only through the test or its DHT."""
-    kinds = lt.alert.category_t
-    mask = kinds.status_notification | kinds.error_notification
-    mask |= kinds.storage_notification | kinds.dht_notification
-    return Client(
-        bootstrap,
-        listen_interfaces=listen,
-        enable_dht=enable_dht,
-        alert_mask=int(mask),
-        enable_outgoing_utp=False,  # it would try that first, and wait for 3 s
-        **settings,
-    )
+@pytest.fixture
+def client() -> Iterator[StartClient]:
+    """Start sessions that find peers only through the test or their DHT."""
+    require_libtorrent()
+    defaults = {
+        "listen_interfaces": f"{CLIENT_HOST}:0",
+        "enable_dht": False,
+        "enable_outgoing_utp": False,  # it would try that first, and wait for 3 s
+    }
+    with ExitStack() as clients:
+
+        def start(bootstrap: str = "", **settings: Any) -> Client:
+            return clients.enter_context(Client(bootstrap, **defaults | settings))
+
+        yield start
 
 
 @pytest.fixture
@@ -68,24 +65,8 @@ def folder(tmp_path: Path) -> Path:
     return found
 
 
-async def wait_until_written(they: Client, handle: Any) -> None:
-    """Wait until a torrent is complete and flushed to disk."""
-    await they.alert(lt.torrent_finished_alert)
-    handle.flush_cache()
-    await they.alert(lt.cache_flushed_alert)
-
-
 def have_same_files(one: Path, other: Path) -> bool:
     return all((one / x).read_bytes() == (other / x).read_bytes() for x in "ab")
-
-
-def params(metainfo: Metainfo, at: Path, magnet: str = "") -> Any:
-    """Return libtorrent's `add_torrent_params` for a torrent."""
-    found = lt.parse_magnet_uri(magnet) if magnet else lt.add_torrent_params()
-    if not magnet:
-        found.ti = lt.torrent_info(lt.bdecode(metainfo.torrent()))
-    found.save_path = str(at)
-    return found
 
 
 @pytest.mark.slow
@@ -95,7 +76,7 @@ def params(metainfo: Metainfo, at: Path, magnet: str = "") -> Any:
      large("torrent", "hybrid"), ("magnet", "hybrid")],
 )  # fmt: skip
 def test_transfers_with_libtorrent_in_both_directions(
-    folder: Path, tmp_path: Path, by: str, version: Version
+    client: StartClient, folder: Path, tmp_path: Path, by: str, version: Version
 ) -> None:
     def second(magnet: str) -> str:
         """Keep only a hybrid link's v2 hash, which is the harder case."""
@@ -107,16 +88,16 @@ def test_transfers_with_libtorrent_in_both_directions(
             node.protocol.take_part(metainfo, source, (1 << metainfo.count) - 1)
             link = metainfo.magnet([node.me.address]) if by == "magnet" else ""
             link = second(link)
-            handle = remote.session.add_torrent(params(metainfo, tmp_path, link))
+            remote.add_torrent(link or metainfo.torrent(), tmp_path)
             if not link:
-                handle.connect_peer(node.me.address)
-            await wait_until_written(remote, handle)
+                remote.connect_peer(node.me.address)
+            await remote.wait_until_written()
             assert node.counters.received["Request"].messages >= 306
 
     async def ours_from_them(metainfo: Metainfo, remote: Client) -> Path:
         async with Network(seed=8) as network:
             node = network.add("n00", BitTorrent, OUR_ADDRESS)
-            node.protocol.meet([(CLIENT_HOST, remote.session.listen_port())])
+            node.protocol.meet([(CLIENT_HOST, remote.listen_port())])
             if by == "magnet":
                 link = Magnet.read(second(metainfo.magnet()))
                 metainfo = await network.run(node.protocol.learn(link), TIMEOUT_S)
@@ -132,7 +113,6 @@ def test_transfers_with_libtorrent_in_both_directions(
             await theirs_from_us(metainfo, source, remote)
         assert have_same_files(folder, tmp_path / "course")
         assert have_same_files(folder, await ours_from_them(metainfo, remote))
-        remote.close()
 
     asyncio.run(both())
 
@@ -143,7 +123,7 @@ def test_transfers_with_libtorrent_in_both_directions(
     [("http", "127.0.0.1"), ("udp", "127.0.0.1"), ("http", "::1"), large("udp", "::1")],
 )
 def test_libtorrent_finds_our_seeder_through_our_tracker(
-    folder: Path, tmp_path: Path, scheme: str, host: str
+    client: StartClient, folder: Path, tmp_path: Path, scheme: str, host: str
 ) -> None:
     six = ":" in host
     theirs = host if six else CLIENT_HOST
@@ -159,17 +139,16 @@ def test_libtorrent_finds_our_seeder_through_our_tracker(
             assert await network.run_until(
                 lambda: metainfo.infohash in tracker.protocol.torrents, TIMEOUT_S
             )
-            remote = client(listen=format_address((theirs, 0)))
+            remote = client(listen_interfaces=format_address((theirs, 0)))
             named = replace(metainfo, announce=url)
-            handle = remote.session.add_torrent(params(named, tmp_path))
-            await wait_until_written(remote, handle)
+            remote.add_torrent(named.torrent(), tmp_path)
+            await remote.wait_until_written()
 
             def is_listed_as_seeder() -> bool:
                 peers = tracker.protocol.torrents[metainfo.infohash].items()
                 return any(at == theirs and not x[1] for (at, _), x in peers)
 
             assert await network.run_until(is_listed_as_seeder, TIMEOUT_S)
-        remote.close()
         source.close()
 
     asyncio.run(meet())
@@ -179,7 +158,7 @@ def test_libtorrent_finds_our_seeder_through_our_tracker(
 
 @pytest.mark.slow
 def test_libtorrent_and_our_node_find_each_other_through_the_dht(
-    folder: Path, tmp_path: Path
+    client: StartClient, folder: Path, tmp_path: Path
 ) -> None:
     async def meet() -> Path:
         metainfo, source = describe_path(folder, quiet)
@@ -196,9 +175,9 @@ def test_libtorrent_and_our_node_find_each_other_through_the_dht(
             remote = client(format_address(dht_address), enable_dht=True)
             # A torrent added before the DHT has bootstrapped is looked up minutes
             # later.
-            await remote.alert(lt.dht_bootstrap_alert)
-            handle = remote.session.add_torrent(params(metainfo, tmp_path, bare))
-            await wait_until_written(remote, handle)
+            await remote.wait_until_joined()
+            remote.add_torrent(bare, tmp_path)
+            await remote.wait_until_written()
             node.stop()
             source.close()
 
@@ -208,7 +187,6 @@ def test_libtorrent_and_our_node_find_each_other_through_the_dht(
             metainfo = await network.run(learned, TIMEOUT_S)
             with open_store(metainfo, tmp_path / "ours") as store:
                 await network.run(late.protocol.take_part(metainfo, store), TIMEOUT_S)
-                remote.close()
                 return finalize(metainfo, store)
 
     path = asyncio.run(meet())
@@ -220,12 +198,12 @@ def test_libtorrent_and_our_node_find_each_other_through_the_dht(
 @pytest.mark.slow
 @pytest.mark.parametrize("level", ["pe_rc4", "pe_plaintext"])
 def test_transfers_in_both_directions_with_forced_encryption(
-    folder: Path, tmp_path: Path, level: str
+    client: StartClient, folder: Path, tmp_path: Path, level: str
 ) -> None:
     insists = {
-        "in_enc_policy": int(lt.enc_policy.pe_forced),
-        "out_enc_policy": int(lt.enc_policy.pe_forced),
-        "allowed_enc_level": int(getattr(lt.enc_level, level)),
+        "in_enc_policy": "pe_forced",
+        "out_enc_policy": "pe_forced",
+        "allowed_enc_level": level,
     }
 
     async def both() -> Path:
@@ -234,17 +212,16 @@ def test_transfers_in_both_directions_with_forced_encryption(
         async with Network(seed=7) as network:
             node = network.add("n00", BitTorrent, OUR_ADDRESS)
             node.protocol.take_part(metainfo, source, (1 << metainfo.count) - 1)
-            handle = remote.session.add_torrent(params(metainfo, tmp_path))
-            handle.connect_peer(node.me.address)
-            await wait_until_written(remote, handle)
+            remote.add_torrent(metainfo.torrent(), tmp_path)
+            remote.connect_peer(node.me.address)
+            await remote.wait_until_written()
             node.stop()
             source.close()
 
             late = network.add("n01", BitTorrent, ("127.0.0.7", 0))
-            late.protocol.meet([(CLIENT_HOST, remote.session.listen_port())])
+            late.protocol.meet([(CLIENT_HOST, remote.listen_port())])
             with open_store(metainfo, tmp_path / "ours") as store:
                 await network.run(late.protocol.take_part(metainfo, store), TIMEOUT_S)
-                remote.close()
                 return finalize(metainfo, store)
 
     path = asyncio.run(both())
@@ -253,27 +230,22 @@ def test_transfers_in_both_directions_with_forced_encryption(
     assert have_same_files(folder, path)
 
 
+@pytest.mark.slow
 def test_downloads_a_torrent_created_by_libtorrent(
-    folder: Path, tmp_path: Path
+    client: StartClient, folder: Path, tmp_path: Path
 ) -> None:
-    made = lt.create_torrent(lt.list_files(str(folder)))  # versions 1 and 2 in one
-    lt.set_piece_hashes(made, str(folder.parent))
-    theirs = lt.add_torrent_params()
-    theirs.ti, theirs.save_path = lt.torrent_info(made.generate()), str(folder.parent)
-    metainfo = Metainfo.read(lt.bencode(made.generate()))
+    remote = client()
+    torrent = remote.create_torrent(folder)
+    metainfo = Metainfo.read(torrent)
 
     async def get() -> Path:
-        remote = client()
-        handle = remote.session.add_torrent(theirs)
+        remote.add_torrent(torrent, folder.parent)
         async with Network(seed=8) as network:
             node = network.add("n00", BitTorrent, OUR_ADDRESS).protocol
-            assert await network.run_until(
-                lambda: handle.status().is_seeding, TIMEOUT_S
-            )
-            node.meet([(CLIENT_HOST, remote.session.listen_port())])
+            assert await network.run_until(remote.is_seeding, TIMEOUT_S)
+            node.meet([(CLIENT_HOST, remote.listen_port())])
             with open_store(metainfo, tmp_path / "ours") as store:
                 await network.run(node.take_part(metainfo, store), TIMEOUT_S)
-                remote.close()
                 return finalize(metainfo, store)
 
     path = asyncio.run(get())
@@ -315,11 +287,11 @@ def test_serves_more_pipelined_requests_than_the_write_queue_holds(
     assert asyncio.run(ask()) == count
 
 
-def test_libtorrent_parses_our_torrent_files(folder: Path) -> None:
+def test_libtorrent_parses_our_torrent_files(client: StartClient, folder: Path) -> None:
     metainfo, _ = describe_path(folder, quiet)
 
-    read = lt.torrent_info(lt.bdecode(metainfo.torrent()))
+    read = client().parse_torrent(metainfo.torrent())
 
-    assert read.info_hash().to_bytes() == metainfo.infohash
-    assert (read.name(), read.num_pieces()) == ("course", metainfo.count)
-    assert read.total_size() == metainfo.length
+    assert read.info_hash == metainfo.infohash
+    assert (read.name, read.num_pieces) == ("course", metainfo.count)
+    assert read.total_size == metainfo.length
