@@ -412,7 +412,7 @@ def _class_patches() -> list[patches.Patch]:
     gathering = vars(asyncio.tasks)["_GatheringFuture"]
     real_gather = gathering.__init__
     real_wait = vars(asyncio.tasks)["_wait"]
-    real_del = getattr(asyncio.StreamWriter, "__del__", None)
+    real_del = vars(asyncio.StreamWriter)["__del__"]
 
     def new_socket(
         cls: Any, family: int = -1, type: int = -1, *_: Any, **__: Any
@@ -446,7 +446,7 @@ def _class_patches() -> list[patches.Patch]:
     def finalize(self: Any) -> None:
         # Collector timing depends on the process's history, not on the seed.
         loop = getattr(self, "_loop", None)
-        if real_del and (loop is running.loop or not hasattr(loop, "serials")):
+        if loop is running.loop or not hasattr(loop, "serials"):
             real_del(self)
 
     def start_gathering(self: Any, children: Any, **options: Any) -> None:

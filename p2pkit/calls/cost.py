@@ -89,7 +89,7 @@ class Cost:
         self._require_measured()
         return sum(self.parts.values())
 
-    def calls(self) -> pd.DataFrame:
+    def calls(self) -> "pd.DataFrame":
         """Return a table with one row for each call, in the order in which they began.
 
         Returns
@@ -132,7 +132,7 @@ class Cost:
 
 @contextmanager
 def measure_cost(
-    cluster: Cluster,
+    cluster: "Cluster",
     path: str | os.PathLike[str] | None = None,
     source: str = "auto",
     *,

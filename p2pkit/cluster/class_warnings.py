@@ -5,13 +5,14 @@ import logging
 import warnings
 from collections.abc import Iterator
 from functools import lru_cache
-from inspect import getattr_static, iscoroutinefunction, signature
+from inspect import getattr_static, iscoroutinefunction
 from itertools import pairwise
 from time import sleep
 from types import CodeType, FunctionType, ModuleType
 from typing import Any
 
 from p2pkit.core import Reply
+from p2pkit.core._inspect import signature
 from p2pkit.core._user_code import is_user_file
 from p2pkit.core.call_sites import start_of
 from p2pkit.core.task_methods import nested_code, own_functions

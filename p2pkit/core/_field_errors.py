@@ -1,7 +1,8 @@
 """The error for a message whose field does not match its annotation."""
 
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from contextvars import ContextVar
 from functools import partial
 from types import NoneType, UnionType
@@ -25,6 +26,19 @@ IS_DELIBERATE = ContextVar("is_deliberate", default=False)
 
 class WrongFieldType(LocalProtocolError, TypeError):
     """A message cannot be sent, since a field does not hold its declared type."""
+
+
+@contextmanager
+def evaluating_field_types() -> Iterator[None]:
+    """Say why a field's type must exist at run time, unlike other annotations."""
+    try:
+        yield
+    except NameError as error:
+        error.add_note(
+            "The fields of messages and settings are checked at run time, so define "
+            "their types first, or import them outside `if TYPE_CHECKING`."
+        )
+        raise
 
 
 def encode_hostile(codec: Any, message: Any) -> bytes:

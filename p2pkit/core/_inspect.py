@@ -1,28 +1,52 @@
-"""Reading annotations and type aliases, whose names may be undefined.
+"""The one way in which p2pkit reads annotations and type aliases.
 
-Python 3.14 evaluates annotations on demand. If that fails, they are returned as text.
+Python evaluates an annotation only when it is read, so it may name what only a type
+checker imports. One that cannot be evaluated is returned as text, as if it were quoted.
 """
 
 import inspect
+from annotationlib import Format, ForwardRef
 from collections.abc import Callable
-from importlib import import_module
+from functools import partial
 from types import GenericAlias
 from typing import Any, TypeVar, get_args
 
 
-def _tolerant[T](read: Callable[..., T], keyword: str) -> Callable[[Any], T]:
-    def tolerant(value: Any) -> T:
-        try:
-            return read(value)
-        except NameError:
-            as_text = import_module("annotationlib").Format.STRING
-            return read(value, **{keyword: as_text})
+def get_annotations(owner: Any) -> dict[str, Any]:
+    """Return the annotations that a function or class declares itself."""
+    try:
+        return inspect.get_annotations(owner)
+    except Exception:  # noqa: BLE001  # an annotation may be any expression
+        values = inspect.get_annotations(owner, format=Format.FORWARDREF)
+    texts = inspect.get_annotations(owner, format=Format.STRING)
+    return {name: _value_or_text(values[name], text) for name, text in texts.items()}
 
-    return tolerant
+
+def signature(
+    function: Callable[..., Any], *, follow_wrapped: bool = True
+) -> inspect.Signature:
+    """Return a signature, with the annotations that `get_annotations` gives."""
+    read = partial(inspect.signature, function, follow_wrapped=follow_wrapped)
+    try:
+        return read()
+    except Exception:  # noqa: BLE001  # what no annotation has caused is raised again
+        values = read(annotation_format=Format.FORWARDREF)
+    texts = read(annotation_format=Format.STRING)
+    parameters = []
+    for name, parameter in values.parameters.items():
+        hint = _value_or_text(parameter.annotation, texts.parameters[name].annotation)
+        parameters.append(parameter.replace(annotation=hint))
+    result = _value_or_text(values.return_annotation, texts.return_annotation)
+    return values.replace(parameters=parameters, return_annotation=result)
 
 
-signature = _tolerant(inspect.signature, "annotation_format")
-get_annotations = _tolerant(inspect.get_annotations, "format")
+def _value_or_text(value: Any, text: str) -> Any:
+    return text if _has_unknown_name(value) else value
+
+
+def _has_unknown_name(hint: Any) -> bool:
+    parts = hint if isinstance(hint, list) else get_args(hint)  # a Callable has a list
+    return isinstance(hint, ForwardRef) or any(map(_has_unknown_name, parts))
 
 
 def aliased(hint: Any) -> Any:

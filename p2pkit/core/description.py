@@ -490,7 +490,7 @@ class State:
 class Narration(NamedTuple):
     """What a class says about its messages, for the story of an operation."""
 
-    narrate: Narrator | None = None  # a listing has its guide's
+    narrate: "Narrator | None" = None  # a listing has its guide's
     requests: Sequence[str] = ()  # the names of the classes that a lookup's route has
 
 
@@ -568,7 +568,7 @@ class Description:
     recovery: Any = None
     contracts: Sequence[Contract] = ()
     drawing: Drawing = Drawing()
-    guide: Guide | str | None = field(default=None, kw_only=True)
+    guide: "Guide | str | None" = field(default=None, kw_only=True)
     state: State | None = field(default=None, kw_only=True)
     useful: Callable[[Any], object] | None = field(default=None, kw_only=True)
     _narration: Narration | None = field(default=None, kw_only=True, repr=False)

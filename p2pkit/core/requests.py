@@ -58,7 +58,7 @@ class Requests:
 
     def __init__(
         self,
-        ctx: Context,
+        ctx: "Context",
         *,
         resend_s: float,
         timeout_s: float,

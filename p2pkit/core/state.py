@@ -19,7 +19,7 @@ UNREADABLE = "unreadable"
 """The detail that says why a node's keys could not be read."""
 
 
-def state_of(protocol_class: Any) -> State | None:
+def state_of(protocol_class: Any) -> "State | None":
     """Return the `State` in a class's own or inherited description, if any."""
     description = getattr(protocol_class, "description", None)
     if isinstance(description, str):
@@ -103,7 +103,7 @@ def stored_keys(node: Any, state: State) -> list[int]:
     return [int(Id.parse(key)) for key in keys]
 
 
-def copies_of(state: State, config: Any) -> int | None:
+def copies_of(state: "State", config: Any) -> int | None:
     """Return how many nodes should hold each key, if the `State` says so."""
     if isinstance(state.copies, str):
         return int(getattr(config, state.copies))

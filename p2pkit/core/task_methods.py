@@ -7,6 +7,7 @@ from functools import lru_cache, wraps
 from types import CodeType, FunctionType
 from typing import Any
 
+from p2pkit.core._inspect import signature
 from p2pkit.core._user_code import PACKAGE_DIR
 from p2pkit.core.addresses import Id
 from p2pkit.core.call_sites import AWAITED, DISCARDED, INSPECTED, STORED, CallSite
@@ -47,7 +48,7 @@ def _target_reader(method: Callable[..., Any]) -> Callable[[Any, Any], int | Non
     """
     if method.__name__.startswith("_"):
         return lambda _args, _kwargs: None
-    parameters = list(_signature(method).parameters.values())[1:]
+    parameters = list(signature(method).parameters.values())[1:]
     keys = [
         parameter.name for parameter in parameters if parameter.annotation in (Id, "Id")
     ]
@@ -59,15 +60,6 @@ def _target_reader(method: Callable[..., Any]) -> Callable[[Any, Any], int | Non
         return int(key) if isinstance(key, int) else 0
 
     return target_of
-
-
-def _signature(method: Callable[..., Any]) -> inspect.Signature:
-    """Return a signature, even if an annotation names a class that is defined later."""
-    if sys.version_info >= (3, 14):
-        from annotationlib import Format
-
-        return inspect.signature(method, annotation_format=Format.FORWARDREF)
-    return inspect.signature(method)
 
 
 def _is_for_asyncio(protocol: object, site: CallSite) -> bool:

@@ -109,7 +109,7 @@ class Trace:
             digest.update(_digested(record))
         return digest.hexdigest()
 
-    def to_pandas(self) -> pd.DataFrame:
+    def to_pandas(self) -> "pd.DataFrame":
         """Return a table with one row per record: time, node, event and its fields.
 
         Steps are given as their number; `p2pkit.observe.paths.steps` tabulates them.

@@ -20,7 +20,7 @@ FOREIGN = "foreign"
 """The state of a known peer outside the cluster, such as a third-party client."""
 
 
-def overlay_graph(snapshot: Snapshot, *, foreign: bool = True) -> Overlay:
+def overlay_graph(snapshot: Snapshot, *, foreign: bool = True) -> "Overlay":
     """Return the directed graph of the nodes and their neighbors.
 
     Parameters

@@ -56,31 +56,31 @@ class RingParameters(NamedTuple):
 PositionRule = Callable[[Sequence[RingPosition], int, RingParameters], str]
 
 
-def ring(cluster: Watched) -> Verdict:
+def ring(cluster: "Watched") -> Verdict:
     """Check that following each node's first successor visits all ids in ring order."""
     claim = "first successors make one ordered ring"
     return _check_positions(cluster, claim, _wrong_successor)
 
 
-def symmetry(cluster: Watched) -> Verdict:
+def symmetry(cluster: "Watched") -> Verdict:
     """Check that each ring position is the predecessor of its successor."""
     claim = "successors and predecessors fit each other"
     return _check_positions(cluster, claim, _wrong_predecessor, PREDECESSOR)
 
 
-def successor_lists(cluster: Watched) -> Verdict:
+def successor_lists(cluster: "Watched") -> Verdict:
     """Check that each successor list holds exactly the ids that follow on the ring."""
     claim = "successor lists name the next ones"
     return _check_positions(cluster, claim, _wrong_successors)
 
 
-def fingers(cluster: Watched) -> Verdict:
+def fingers(cluster: "Watched") -> Verdict:
     """Check whether finger i is the true successor of ``id + 2**i``, for every i."""
     claim = "fingers name the true successors"
     return _check_positions(cluster, claim, _wrong_finger, FINGER)
 
 
-def appendages(cluster: Watched) -> Verdict:
+def appendages(cluster: "Watched") -> Verdict:
     """Check that every position is on the cycle, so that there are no appendages.
 
     The cycle is found by following each position's first *alive* successor. The
@@ -102,13 +102,13 @@ def appendages(cluster: Watched) -> Verdict:
     return Verdict(claim, len(places) - len(off_cycle), len(places), detail, evidence)
 
 
-def keys(cluster: Watched) -> Verdict:
+def keys(cluster: "Watched") -> Verdict:
     """Check that every stored key is held by its owner."""
     return replicas(cluster, 1)
 
 
 def replicas(
-    cluster: Watched, count: int | None = None, among: Iterable[int] | None = None
+    cluster: "Watched", count: int | None = None, among: Iterable[int] | None = None
 ) -> Verdict:
     """Check that each key is held by its owner and the nodes that follow it.
 
@@ -150,7 +150,7 @@ def replicas(
     return Verdict(claim, len(wanted) - len(wrong), len(wanted), detail, evidence)
 
 
-def load(cluster: Watched, most: float | None = None) -> Verdict:
+def load(cluster: "Watched", most: float | None = None) -> Verdict:
     """Check that no node owns too large a share of the ring.
 
     `most` is the maximum share, as a multiple of the mean. The default is ``ln(nodes) +
@@ -173,7 +173,7 @@ def load(cluster: Watched, most: float | None = None) -> Verdict:
     return Verdict(claim, right, len(parts), detail, {"parts": parts, "most": limit})
 
 
-def owners(cluster: Watched, keys: Iterable[int], start: int = 0) -> Verdict:
+def owners(cluster: "Watched", keys: Iterable[int], start: int = 0) -> Verdict:
     """Check that lookups return the position that owns each key.
 
     The alive nodes take turns looking up `keys`, beginning with the one at index

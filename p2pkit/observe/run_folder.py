@@ -244,7 +244,7 @@ class Kept:
             raise ClusterError(reason)
         return self._snapshot
 
-    def graph(self) -> nx.DiGraph[str]:
+    def graph(self) -> "nx.DiGraph[str]":
         """Return the final overlay graph, see `observe.overlay_graph`."""
         from p2pkit.observe.graph import overlay_graph
 

@@ -93,7 +93,7 @@ class Outcome(NamedTuple):
         return min((self.heard[x] for x in nodes if x in self.heard), default=None)
 
 
-def flood(graph: Graph, source: Any, ttl: float = inf) -> Flood:
+def flood(graph: "Graph", source: Any, ttl: float = inf) -> Flood:
     """Return the expected result of a flood when all links have equal latency.
 
     A node at distance d from `source` forwards on every link except the incoming one,
@@ -109,7 +109,7 @@ def flood(graph: Graph, source: Any, ttl: float = inf) -> Flood:
     return floods(graph, source, [ttl])[ttl]
 
 
-def floods(graph: Graph, source: Any, ttls: Iterable[float]) -> dict[float, Flood]:
+def floods(graph: "Graph", source: Any, ttls: Iterable[float]) -> dict[float, Flood]:
     """Return the expected flood for each TTL, traversing the graph only once."""
     ttls = list(ttls)
     cutoff = None if inf in ttls else int(max(ttls))
@@ -143,7 +143,7 @@ def tree_reach(degree: int, ttl: int) -> int:
     return sum(degree * (degree - 1) ** hop for hop in range(ttl))
 
 
-def overlay(snapshot: Snapshot) -> Graph:
+def overlay(snapshot: Snapshot) -> "Graph":
     """Return the graph of the links that carry queries, nodes by name."""
     return nx.compose(linked(snapshot, LINK_KIND), linked(snapshot, _TEXTBOOK_LINK))
 
@@ -215,7 +215,7 @@ def messages(counters: Counters) -> Counter[str]:
     return Counter({kind: sent[kind].messages for kind in kinds if kind in sent})
 
 
-def cost(graph: Graph, source: Any, questions: int, ttl: float = inf) -> Verdict:
+def cost(graph: "Graph", source: Any, questions: int, ttl: float = inf) -> Verdict:
     """Check that a flood sent exactly as many messages as the graph predicts."""
     expected = flood(graph, source, ttl).messages
     claim = "the flood sent as many messages as the graph predicts"
@@ -225,7 +225,7 @@ def cost(graph: Graph, source: Any, questions: int, ttl: float = inf) -> Verdict
 
 
 def reach(
-    graph: Graph,
+    graph: "Graph",
     source: Any,
     heard: Mapping[Any, int],
     ttl: float = inf,

@@ -25,7 +25,7 @@ ACTIVE = "active"
 NO_ALIVE_NODES = "No node is alive."
 
 
-def view_graph(snapshot: Snapshot, kind: str | None = ACTIVE) -> ViewGraph:
+def view_graph(snapshot: Snapshot, kind: str | None = ACTIVE) -> "ViewGraph":
     """Return the directed graph of the alive nodes' views, with nodes by name.
 
     An edge leads from a node to each peer in its view. `kind` selects the edges, such
@@ -42,12 +42,12 @@ def view_graph(snapshot: Snapshot, kind: str | None = ACTIVE) -> ViewGraph:
     return graph
 
 
-def linked(snapshot: Snapshot, kind: str | None = ACTIVE) -> Graph:
+def linked(snapshot: Snapshot, kind: str | None = ACTIVE) -> "Graph":
     """Return the undirected graph: a link wherever either end knows the other."""
     return view_graph(snapshot, kind).to_undirected()
 
 
-def symmetric(cluster: Watched, kind: str = ACTIVE) -> Verdict:
+def symmetric(cluster: "Watched", kind: str = ACTIVE) -> Verdict:
     """Check that views are symmetric: each node is in its neighbors' views."""
     graph = view_graph(cluster.snapshot(), kind)
     one_way = [(a, b) for a, b in graph.edges if not graph.has_edge(b, a)]
@@ -60,7 +60,7 @@ def symmetric(cluster: Watched, kind: str = ACTIVE) -> Verdict:
     return Verdict(claim, total - len(one_way), total, detail, {"links": one_way})
 
 
-def connected(cluster: Watched, kind: str | None = ACTIVE) -> Verdict:
+def connected(cluster: "Watched", kind: str | None = ACTIVE) -> Verdict:
     """Check that the links of one kind are enough to connect all alive nodes."""
     graph = linked(cluster.snapshot(), kind)
     claim = f"{kind or 'all'} links connect all nodes"
@@ -73,7 +73,7 @@ def connected(cluster: Watched, kind: str | None = ACTIVE) -> Verdict:
     return Verdict(claim, len(parts[0]), len(graph), detail, evidence)
 
 
-def filled(cluster: Watched, size: int, kind: str = ACTIVE) -> Verdict:
+def filled(cluster: "Watched", size: int, kind: str = ACTIVE) -> Verdict:
     """Check whether every view holds `size` alive peers, or all others if fewer."""
     graph = view_graph(cluster.snapshot(), kind)
     wanted = min(size, len(graph) - 1)
@@ -127,7 +127,7 @@ def shape(
     )
 
 
-def path_length(graph: Graph, sources: int | None = None) -> float:
+def path_length(graph: "Graph", sources: int | None = None) -> float:
     """Return the mean shortest path length from the sources to reachable nodes."""
     names = list(graph)
     step = max(1, len(names) // (sources or len(names)))
@@ -145,7 +145,7 @@ def degrees(snapshot: Snapshot, kind: str | None = ACTIVE) -> dict[str, int]:
     return dict(view_graph(snapshot, kind).in_degree)
 
 
-def flood_cost(graph: Graph) -> int:
+def flood_cost(graph: "Graph") -> int:
     """Return the exact number of messages in one flood: ``2 E - n + 1``.
 
     Each node forwards on every link except the one that delivered the first copy.

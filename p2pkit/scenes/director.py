@@ -465,7 +465,7 @@ def _last_path(stage: Stage, node: str) -> Record | None:
 _DIRECTORS: WeakKeyDictionary[Cluster, Director] = WeakKeyDictionary()
 
 
-def director(cluster: Cluster) -> Director:
+def director(cluster: "Cluster") -> Director:
     """Return the director of a cluster; its workload begins only on `start`.
 
     Examples

@@ -46,8 +46,8 @@ MAX_TICK_LABELS = 32
 
 
 def bytes_per_second(
-    packets: Any, step_s: float | None = None, ax: Axes | None = None
-) -> Axes:
+    packets: Any, step_s: float | None = None, ax: "Axes | None" = None
+) -> "Axes":
     """Plot the bytes per second on the wire, by message type.
 
     `step_s` is the bin width, by default 1/50 of the duration.
@@ -57,7 +57,7 @@ def bytes_per_second(
     return ax
 
 
-def overhead(ledgers: Mapping[str, Ledger | Cost], ax: Axes | None = None) -> Axes:
+def overhead(ledgers: Mapping[str, Ledger | Cost], ax: "Axes | None" = None) -> "Axes":
     """Plot what the bytes on the wire were spent on, with a bar per measurement.
 
     `ledgers` maps each bar's label to a result of `measure_cost`, for its bytes by
@@ -115,7 +115,7 @@ def _total_text(cost: Cost) -> str:
     return f"{bound}{cost.wire_bytes + cost._total.dropped_bytes:,}"
 
 
-def node_traffic(packets: Any, ax: Axes | None = None) -> Axes:
+def node_traffic(packets: Any, ax: "Axes | None" = None) -> "Axes":
     """Draw what each node sent and received, in kB on the wire."""
     traffic = node_bytes(packets)
     ax = axes_or_new(ax)
@@ -131,7 +131,7 @@ def node_traffic(packets: Any, ax: Axes | None = None) -> Axes:
     return ax
 
 
-def sizes(packets: Any, ax: Axes | None = None) -> Axes:
+def sizes(packets: Any, ax: "Axes | None" = None) -> "Axes":
     """Plot a histogram of packet sizes."""
     counts = packet_sizes(packets)
     ax = axes_or_new(ax)
@@ -143,7 +143,7 @@ def sizes(packets: Any, ax: Axes | None = None) -> Axes:
     return ax
 
 
-def talkers(packets: Any, most: int = 10, ax: Axes | None = None) -> Axes:
+def talkers(packets: Any, most: int = 10, ax: "Axes | None" = None) -> "Axes":
     """Draw the `most` pairs that exchanged the most bytes, largest on top."""
     busiest = top_talkers(packets, most)
     ax = axes_or_new(ax)
@@ -160,7 +160,7 @@ def talkers(packets: Any, most: int = 10, ax: Axes | None = None) -> Axes:
     return ax
 
 
-def matrix(packets: Any, ax: Axes | None = None) -> Axes:
+def matrix(packets: Any, ax: "Axes | None" = None) -> "Axes":
     """Draw the traffic matrix: a row per sender and a column per receiver."""
     traffic = who_to_whom(packets)
     ax = axes_or_new(ax)
@@ -203,7 +203,7 @@ class NodeBytes(NamedTuple):
     down: int
 
 
-def table_of(packets: Any) -> pd.DataFrame:
+def table_of(packets: Any) -> "pd.DataFrame":
     """Return a capture's packet table; a table is returned unchanged."""
     table = packets.table() if hasattr(packets, "table") else packets
     if not hasattr(table, "columns") or "wire_bytes" not in table.columns:
@@ -240,7 +240,7 @@ def byte_rates(packets: Any, step_s: float | None = None) -> Rates:
     return Rates(edges_s, dict(sorted(rows.items(), key=lambda row: -sum(row[1]))))
 
 
-def kinds_of(table: pd.DataFrame) -> pd.Series[Any]:
+def kinds_of(table: "pd.DataFrame") -> "pd.Series[Any]":
     """Return each packet's legend label: its message type or its TCP function."""
     types = table.type.astype(str)
     protocols = table.protocol.astype(str)
@@ -281,7 +281,7 @@ def top_talkers(packets: Any, most: int = 10) -> list[tuple[str, str, int, int]]
     return [(*pair, count, size) for pair, (count, size) in ordered[:most]]
 
 
-def who_to_whom(packets: Any) -> pd.DataFrame:
+def who_to_whom(packets: Any) -> "pd.DataFrame":
     """Return the bytes from each node (row) to each node (column)."""
     table = table_of(packets)
     ends = {*table.source.unique(), *table.destination.unique()}

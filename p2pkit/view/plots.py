@@ -37,8 +37,10 @@ MAX_CURVES = len(MESSAGE_COLORS)
 
 
 def hops(
-    trace: Cost | pd.DataFrame | Trace, verb: str | None = None, ax: Axes | None = None
-) -> Axes:
+    trace: "Cost | pd.DataFrame | Trace",
+    verb: str | None = None,
+    ax: "Axes | None" = None,
+) -> "Axes":
     """Draw the hops to the node that gave each call's result, as a histogram.
 
     `trace` is a result of `measure_cost`, rows of its table, or a cluster's trace. With
@@ -100,8 +102,10 @@ def _calls_label(verb: str | None) -> str:
 
 
 def latency(
-    trace: Cost | pd.DataFrame | Trace, verb: str | None = None, ax: Axes | None = None
-) -> Axes:
+    trace: "Cost | pd.DataFrame | Trace",
+    verb: str | None = None,
+    ax: "Axes | None" = None,
+) -> "Axes":
     """Draw how long the calls took to return, in milliseconds, as a histogram.
 
     A line marks the median. `trace` and `verb` are as for `hops`.
@@ -125,7 +129,7 @@ def latency(
     return ax
 
 
-def bytes_by_message(counters: Counters, ax: Axes | None = None) -> Axes:
+def bytes_by_message(counters: Counters, ax: "Axes | None" = None) -> "Axes":
     """Draw the payload bytes sent and received, by type of message, largest on top.
 
     `counters` are one node's, or ``cluster.snapshot().totals()``.
@@ -151,8 +155,8 @@ def traffic(
     source: Any,
     what: str = "messages",
     step_s: float | None = None,
-    ax: Axes | None = None,
-) -> Axes:
+    ax: "Axes | None" = None,
+) -> "Axes":
     """Plot the sending rate by message type; see `series.rates`."""
     ax = draw_rates(series.rates(source, what, step_s), axes_or_new(ax))
     unit = "messages/s" if what == "messages" else "payload bytes/s"
@@ -160,7 +164,7 @@ def traffic(
     return ax
 
 
-def draw_rates(rates: series.Rates, ax: Axes) -> Axes:
+def draw_rates(rates: series.Rates, ax: "Axes") -> "Axes":
     """Plot rates over time, as one step curve per type."""
     edges_s, by_kind = rates
     curves = _limit_curves(by_kind)
@@ -198,8 +202,8 @@ def coverage(
     news: Any,
     nodes: int | None = None,
     label: str = "",
-    ax: Axes | None = None,
-) -> Axes:
+    ax: "Axes | None" = None,
+) -> "Axes":
     """Plot how many nodes have received a message, over time.
 
     `trace` and `news` are as for `series.coverage`. `nodes`, the total, is drawn as a
@@ -228,7 +232,7 @@ def coverage(
     return ax
 
 
-def degrees(overlay: Any, log: bool = False, ax: Axes | None = None) -> Axes:
+def degrees(overlay: Any, log: bool = False, ax: "Axes | None" = None) -> "Axes":
     """Plot the degree distribution.
 
     `overlay` is a cluster, snapshot, scene or graph; links are treated as undirected.
@@ -255,8 +259,8 @@ def degrees(overlay: Any, log: bool = False, ax: Axes | None = None) -> Axes:
 
 
 def load(
-    overlay: Any, by: str = "load", how: str = "bars", ax: Axes | None = None
-) -> Axes:
+    overlay: Any, by: str = "load", how: str = "bars", ax: "Axes | None" = None
+) -> "Axes":
     """Plot the distribution of load over the nodes.
 
     Parameters
@@ -311,13 +315,13 @@ def _load_cdf(ax: Axes, values: list[float], label: str) -> None:
     ax.set_title(f"Load per node (n = {len(values):,})")
 
 
-def legend_beside(ax: Axes) -> None:
+def legend_beside(ax: "Axes") -> None:
     """Put the legend to the right of the axes."""
     # Inside the axes it could cover data in any corner.
     ax.legend(frameon=False, loc="upper left", bbox_to_anchor=(1.0, 1.0), fontsize=9)
 
 
-def axes_or_new(ax: Axes | None) -> Axes:
+def axes_or_new(ax: "Axes | None") -> "Axes":
     """Return the axes to draw on: those given, or new ones."""
     if ax is not None:
         return ax

@@ -213,7 +213,6 @@ class Tuning(Quiet):
     assert kernel.value(found) == [True, True]
 
 
-@pytest.mark.skipif(sys.version_info < (3, 14), reason="annotations are not lazy")
 def test_a_class_may_annotate_with_an_undefined_name(kernel):
     kernel.run("""
         class Annotated(Quiet):

@@ -2,7 +2,6 @@
 
 import asyncio
 import gc
-import sys
 from contextlib import closing
 
 import pytest
@@ -513,7 +512,6 @@ def test_the_helpers_do_not_hide_the_methods_of_a_later_base_class():
         assert cluster[0].ask("Up?") == "Up? Yes."
 
 
-@pytest.mark.skipif(sys.version_info < (3, 14), reason="annotations are not lazy")
 def test_an_annotation_may_name_a_class_that_is_defined_later():
     class Early(Base):
         async def find(self, key: Id) -> Later | None:

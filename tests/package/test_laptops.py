@@ -146,12 +146,12 @@ def test_the_readme_example_runs(tmp_path, monkeypatch):
     example = re.search(r"```python\n(.*?)```", readme, re.S)[1]
     monkeypatch.setenv("BROWSER", "true")  # a command that opens nothing
 
-    run_script(example, "coarse_clocks serialized_pipes", tmp_path)
+    run_script(example, "serialized_pipes", tmp_path)
 
 
 @pytest.mark.slow
 def test_a_capture_opens_and_has_each_query_before_its_reply(tmp_path):
-    run_script(CAPTURE, "text_files coarse_clocks", tmp_path)
+    run_script(CAPTURE, "text_files", tmp_path)
 
 
 @pytest.mark.slow
@@ -175,8 +175,8 @@ def test_a_host_that_starts_after_sleep_has_the_time_of_the_run(tmp_path):
 
 
 @pytest.mark.slow
-def test_the_later_write_wins_within_one_tick_of_the_wall_clock(tmp_path):
-    run_script(LAST_WRITER, "coarse_clocks", tmp_path)
+def test_the_later_write_wins_across_processes(tmp_path):
+    run_script(LAST_WRITER, "", tmp_path)
 
 
 def test_a_kernel_behind_a_launcher_counts_as_running():

@@ -7,7 +7,6 @@ import sys
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import asdict
 from importlib.util import find_spec
-from inspect import signature
 from pathlib import Path
 from typing import Any, get_type_hints
 
@@ -17,6 +16,7 @@ from p2pkit.classroom.published import Row, experiment
 from p2pkit.cli.guard import FAILED, fail, say, warn
 from p2pkit.core import LabError
 from p2pkit.core._files import save_file
+from p2pkit.core._inspect import signature
 from p2pkit.core.libraries import install_line, load
 
 COLUMNS = (23, 20, 11, 22, 4)

@@ -117,7 +117,7 @@ def count_messages(tallies: Mapping[str, Tally], *kinds: str) -> int:
     return sum(tally.messages for kind, tally in tallies.items() if kind in kinds)
 
 
-def data_frame(rows: Iterable[Mapping[str, Any]]) -> pd.DataFrame:
+def data_frame(rows: Iterable[Mapping[str, Any]]) -> "pd.DataFrame":
     """Return rows as a pandas DataFrame."""
     table: pd.DataFrame = load("pandas", "view").DataFrame(list(rows))
     return table
@@ -189,7 +189,7 @@ def _can_pickle(run: object, cases: object, results: object) -> bool:
     return True
 
 
-def with_progress[Case](cases: Iterable[Case]) -> tqdm[Case]:
+def with_progress[Case](cases: Iterable[Case]) -> "tqdm[Case]":
     """Wrap cases in a progress bar, shown only for long, interactive runs.
 
     Use it instead of `each` for cases that depend on earlier ones.
@@ -217,7 +217,7 @@ def sweep_rows(
     seeds: Iterable[int],
     /,
     **conditions: Any,
-) -> pd.DataFrame:
+) -> "pd.DataFrame":
     """Return the table of `harness.sweep`, with the cells run by `each`.
 
     A slider cannot wait for worker processes to start.
@@ -237,7 +237,7 @@ def _run_cell(run: Callable[..., Any], conditions: dict[str, Any], cell: Cell) -
 
 def sweep(
     name: str, values: Iterable[Any], seeds: Iterable[int], **conditions: Any
-) -> pd.DataFrame:
+) -> "pd.DataFrame":
     """Repeat `one_run` for every value of one condition and for every seed.
 
     For your own function or another protocol, use `p2pkit.harness.sweep`.

@@ -62,7 +62,7 @@ METHODS = tuple(METHOD_CALLS)
 
 def repeat(
     run: Callable[..., dict[str, Any]], seeds: Iterable[int], **conditions: Any
-) -> pd.DataFrame:
+) -> "pd.DataFrame":
     """Run an experiment for each seed; return a table with one row per seed."""
     return sweep_rows(lambda seed, **rest: run(seed, **rest), {}, seeds, **conditions)
 

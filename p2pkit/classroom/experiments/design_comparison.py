@@ -35,7 +35,7 @@ SEARCH_MESSAGES = ("GetPeers", "Query", "QueryHit", "Find", "Found", "FoundAll")
 
 def compare(
     designs: Iterable[str], seeds: Iterable[int], **conditions: Any
-) -> pd.DataFrame:
+) -> "pd.DataFrame":
     """Return a row of `workload` for each design and seed."""
     return sweep_rows(workload, {"design": designs}, seeds, **conditions)
 

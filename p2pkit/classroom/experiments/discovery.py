@@ -101,7 +101,7 @@ METHODS: tuple[Method, ...] = (
 
 def compare(
     nodes: int, seeds: Iterable[int], draws: int = 20, dead: float = 1 / 3
-) -> pd.DataFrame:
+) -> "pd.DataFrame":
     """Compare discovery methods before and after a fraction of the nodes fails.
 
     Each of `seeds` builds one network of each kind, with `nodes` nodes. Each method is

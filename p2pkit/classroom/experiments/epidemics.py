@@ -191,7 +191,7 @@ def repeat(
     values: Iterable[Any],
     seeds: Iterable[int],
     **conditions: Any,
-) -> pd.DataFrame:
+) -> "pd.DataFrame":
     """Repeat an experiment for every value of one condition and for every seed.
 
     `one_run`: an experiment such as `rumor`. `name`: the condition that varies.

@@ -32,7 +32,7 @@ def matrix(cluster: Cluster) -> dict[tuple[str, str], str]:
     return {(kind(a), kind(b)): path(a, b) for a in range(2, 6) for b in range(6, 10)}
 
 
-def side_by_side(sides: RouterCaptures) -> pd.DataFrame:
+def side_by_side(sides: RouterCaptures) -> "pd.DataFrame":
     """Return the packets on both sides of a NAT as one table, sorted by time."""
     tables = [
         packets.table().assign(side=side, at_ns=packets.records.at_ns)

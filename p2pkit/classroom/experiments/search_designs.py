@@ -104,7 +104,7 @@ def compare(
     budget: int = 300,
     count: int = 10,
     settings: Mapping[str, Mapping[str, Any]] | None = None,
-) -> pd.DataFrame:
+) -> "pd.DataFrame":
     """Run the same queries on every design; return a row per query.
 
     Each of the `seeds` gives one network per design, with `nodes` nodes besides the

@@ -97,7 +97,7 @@ def sample_class(
     return results
 
 
-def points(results: Sequence[Result]) -> pd.DataFrame:
+def points(results: Sequence[Result]) -> "pd.DataFrame":
     """Return one row per submission, with the points of each check and their sum.
 
     An ungraded submission has no total, since a zero would imply that it was graded.
@@ -117,7 +117,7 @@ def points(results: Sequence[Result]) -> pd.DataFrame:
     return table
 
 
-def by_check(results: Sequence[Result]) -> pd.DataFrame:
+def by_check(results: Sequence[Result]) -> "pd.DataFrame":
     """Return one row per check: the mean score, and the full and zero counts."""
     check_results: defaultdict[tuple[str, str], list[CheckResult]] = defaultdict(list)
     for result in results:
@@ -141,7 +141,7 @@ def by_check(results: Sequence[Result]) -> pd.DataFrame:
     return data_frame(rows)
 
 
-def common_failures(results: Sequence[Result], most: int = 10) -> pd.DataFrame:
+def common_failures(results: Sequence[Result], most: int = 10) -> "pd.DataFrame":
     """Return the most frequently failed properties, or checks if they have none.
 
     Written answers are left out, and so are checks skipped after an earlier failure.

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from p2pkit.observe.capture import Packets
 
 
-def anatomy(packet: Any) -> pd.DataFrame:
+def anatomy(packet: Any) -> "pd.DataFrame":
     """Return a table of all bytes of a packet: one row for each field.
 
     Fields of less than a byte share a row. A bencoded message has a row for each of
@@ -48,7 +48,7 @@ def layer_bytes(packet: Any) -> dict[str, int]:
     return {str(name): int(size) for name, size in sizes.items()}
 
 
-def first_with(packets: Packets, text: str) -> int:
+def first_with(packets: "Packets", text: str) -> int:
     """Return the index of the first packet whose summary contains `text`.
 
     Raises

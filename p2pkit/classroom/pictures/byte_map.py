@@ -16,7 +16,7 @@ BYTES_PER_ROW = 16
 """Bytes per row, as in a hex dump."""
 
 
-def byte_map(data: bytes, layers: Mapping[str, int]) -> Axes:
+def byte_map(data: bytes, layers: Mapping[str, int]) -> "Axes":
     """Draw the bytes of a packet, colored by the layer that they belong to.
 
     Parameters

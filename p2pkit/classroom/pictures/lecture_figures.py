@@ -24,7 +24,9 @@ MIN_BAR_FRACTION = 0.006
 """Minimum bar length as a fraction of the timeline: about two pixels in print."""
 
 
-def buckets(node: NodeSnapshot, others: Iterable[int], ax: Axes | None = None) -> Axes:
+def buckets(
+    node: NodeSnapshot, others: Iterable[int], ax: "Axes | None" = None
+) -> "Axes":
     """Draw a node's routing table: the id range and contacts of each k-bucket.
 
     Each row is a bucket, the farthest on top; the x axis is the id space from 0 to 1. A
@@ -78,8 +80,8 @@ def _bucket_label(bucket: Mapping[str, int], own_id: int) -> str:
 
 
 def timeline(
-    finished: Finished, named: Mapping[int, str] | None = None, ax: Axes | None = None
-) -> Axes:
+    finished: Finished, named: Mapping[int, str] | None = None, ax: "Axes | None" = None
+) -> "Axes":
     """Draw an operation's requests over time, from top to bottom in the order sent.
 
     A bar runs from request to response and is colored by hop, as in the overlay
@@ -137,14 +139,14 @@ def _add_bar_legend(ax: Axes, steps: Iterable[Step]) -> None:
 
 
 def curve(
-    table: pd.DataFrame,
+    table: "pd.DataFrame",
     x: str,
     y: str,
     label: str = "",
     mean: bool = False,
     log: bool = False,
-    ax: Axes | None = None,
-) -> Axes:
+    ax: "Axes | None" = None,
+) -> "Axes":
     """Plot a measurement against `x`: a pale dot per seed, and a line through them.
 
     Parameters

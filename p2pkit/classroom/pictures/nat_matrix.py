@@ -16,7 +16,7 @@ COLORS = {
 """Background and text color of a cell; distinguishable in grayscale too."""
 
 
-def reach(paths: Mapping[tuple[str, str], str], ax: Axes | None = None) -> Axes:
+def reach(paths: Mapping[tuple[str, str], str], ax: "Axes | None" = None) -> "Axes":
     """Draw the connectivity of each pair: ``direct``, ``relayed`` or ``none``."""
     rows = list(dict.fromkeys(caller for caller, _ in paths))
     columns = list(dict.fromkeys(called for _, called in paths))

@@ -46,7 +46,7 @@ def place(position: float, radius: float = 1.0) -> Point:
     return radius * sin(tau * position), radius * cos(tau * position)
 
 
-def blank(ax: Axes | None = None, size: float = 4.6) -> Axes:
+def blank(ax: "Axes | None" = None, size: float = 4.6) -> "Axes":
     """Return axes for a ring, with equal aspect ratio and no frame."""
     ax = ax or axes(size, 0.92 * size)
     ax.set_axis_off()
@@ -54,7 +54,7 @@ def blank(ax: Axes | None = None, size: float = 4.6) -> Axes:
     return ax
 
 
-def shares(ring: Ring, keys: Iterable[Key] = (), ax: Axes | None = None) -> Axes:
+def shares(ring: Ring, keys: Iterable[Key] = (), ax: "Axes | None" = None) -> "Axes":
     """Draw the arc of a ring that each node owns, and keys as dots.
 
     Parameters
@@ -84,8 +84,8 @@ def shares(ring: Ring, keys: Iterable[Key] = (), ax: Axes | None = None) -> Axes
 def moves(
     changes: Mapping[str, tuple[Placement, Placement]],
     keys: Iterable[Key],
-    ax: Axes | None = None,
-) -> Axes:
+    ax: "Axes | None" = None,
+) -> "Axes":
     """Draw which keys move: a row per change, a line per key, dark if it moved.
 
     Parameters
@@ -129,7 +129,9 @@ def _label_position(
     ax.annotate(escape_mathtext(text), (x, y), ha=side, va=up, fontsize=9)
 
 
-def fingers(node: NodeSnapshot, others: Iterable[int], ax: Axes | None = None) -> Axes:
+def fingers(
+    node: NodeSnapshot, others: Iterable[int], ax: "Axes | None" = None
+) -> "Axes":
     """Draw a Chord node's finger table as arrows across the ring.
 
     Parameters
@@ -153,8 +155,8 @@ def fingers(node: NodeSnapshot, others: Iterable[int], ax: Axes | None = None) -
 
 def lookup(
     finished: Finished, start: int, others: Iterable[int], id_bits: int,
-    ax: Axes | None = None,
-) -> Axes:  # fmt: skip
+    ax: "Axes | None" = None,
+) -> "Axes":  # fmt: skip
     """Draw a lookup hop by hop: the queried peers numbered, and the key as a cross.
 
     Parameters
@@ -182,7 +184,7 @@ def lookup(
     return ax
 
 
-def story(moments: Sequence[TraceStep], last: int = 4) -> list[Axes]:
+def story(moments: "Sequence[TraceStep]", last: int = 4) -> "list[Axes]":
     """Draw how a ring broke: its last few states, side by side.
 
     Solid arrows lead to first successors, dashed ones to predecessors; a node that

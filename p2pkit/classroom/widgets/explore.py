@@ -103,7 +103,7 @@ class Explore:
                 del self._cache[next(iter(self._cache))]
             self._cache[position] = figure
         cached = self._cache[position]  # it stays without a ghost
-        # Share the units: since Python 3.14, those of text labels cannot be copied.
+        # Share the units: those of text labels cannot be copied.
         axes = cached.findobj(load("matplotlib.axis", "view").Axis)
         figure = deepcopy(cached, {id(axis.units): axis.units for axis in axes})
         pairs = zip(figure.axes, old.axes if old else (), strict=False)

@@ -27,6 +27,7 @@ from p2pkit.cluster.control.members import NodeRecord
 from p2pkit.cluster.control.run import ClusterRun
 from p2pkit.cluster.options import DEFAULT_TIMEOUT_S, NullProgressBar, progress
 from p2pkit.core import ClusterError, Id, Protocol, RequestTimeout, topologies
+from p2pkit.core._inspect import get_annotations
 from p2pkit.core.state import id_bits_of
 from p2pkit.observe import Snapshot
 from p2pkit.observe._splits import describe_split, live_successors
@@ -283,8 +284,8 @@ def _host_has_timers(protocol: Any) -> bool:
 
 def _looks_up_ids(kind: type[Any]) -> bool:
     """Return whether a class declares ``lookup(key: Id)``."""
-    annotations = getattr(getattr(kind, "lookup", None), "__annotations__", {})
-    return annotations.get("key") in (Id, "Id")
+    lookup = getattr(kind, "lookup", None)
+    return callable(lookup) and get_annotations(lookup).get("key") in (Id, "Id")
 
 
 class _Rounds:

@@ -1,6 +1,5 @@
 """After pickling has failed: which value is the cause, and what can be done."""
 
-import inspect
 from collections.abc import Collection, Iterator
 from contextlib import suppress
 from types import FunctionType
@@ -16,6 +15,7 @@ from p2pkit.cluster.processes.pickler import (
     loading_problem,
     problem,
 )
+from p2pkit.core._inspect import signature
 from p2pkit.core._named_values import names_in
 from p2pkit.core._sources import source_of
 from p2pkit.core._user_code import variables_of
@@ -111,8 +111,8 @@ def _bound_values(function: FunctionType) -> Iterator[tuple[str, Any]]:
     """Yield a function's default arguments, and its variables of outer functions."""
     owner = function.__qualname__
     if function.__defaults__ or function.__kwdefaults__:
-        signature = inspect.signature(function, follow_wrapped=False)
-        for name, parameter in signature.parameters.items():
+        parameters = signature(function, follow_wrapped=False).parameters
+        for name, parameter in parameters.items():
             yield f"{owner} has a default for {name!r}", parameter.default
     cells = zip(function.__code__.co_freevars, function.__closure__ or (), strict=True)
     for name, cell in cells:

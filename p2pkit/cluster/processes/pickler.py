@@ -430,9 +430,11 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
         with _by_value(module):
             try:
                 reduced = super().reducer_override(value)
-            except NameError:  # a lazy annotation names what only a type checker sees
-                value.__annotations__ = get_annotations(value)
-                reduced = super().reducer_override(value)
+            except Exception:  # cloudpickle evaluates a function's annotations
+                if not isinstance(value, FunctionType) or not value.__annotate__:
+                    raise
+                with _readable_annotations(value):
+                    reduced = super().reducer_override(value)
         if reduced is NotImplemented or len(reduced) < 6:
             return reduced  # by name, or a built-in type
         if not forced and (by_name := self._reduce_library_object(value)):
@@ -554,6 +556,17 @@ def loading_problem(value: Any) -> str:
 def describe(name: str, value: Any, cause: str) -> str:
     """Say that a variable cannot be pickled."""
     return f"{name}, a {type(value).__name__} that cannot be pickled ({cause})"
+
+
+@contextmanager
+def _readable_annotations(function: FunctionType) -> Iterator[None]:
+    """Replace the annotations that cannot be evaluated by their text, for a while."""
+    annotate = function.__annotate__
+    function.__annotations__ = get_annotations(function)
+    try:
+        yield
+    finally:
+        function.__annotate__ = annotate
 
 
 @contextmanager

@@ -144,7 +144,7 @@ class Room(Cluster):
         self._refresh()
         return super().snapshot(details)
 
-    def graph(self, *, plain: bool = False) -> nx.DiGraph[str]:
+    def graph(self, *, plain: bool = False) -> "nx.DiGraph[str]":
         """Return the current overlay graph, see `Cluster.graph`."""
         self._refresh()
         return super().graph(plain=plain)

@@ -25,12 +25,8 @@ COMPUTED = object()
 
 CONSTANT_LOADS = "LOAD_CONST", "LOAD_COMMON_CONSTANT", "LOAD_SMALL_INT"
 VARIABLE_LOADS = "LOAD_GLOBAL", "LOAD_DEREF", "LOAD_FAST", "LOAD_FAST_BORROW"
-ATTRIBUTE_LOADS = "LOAD_ATTR", "LOAD_METHOD"
 CALL_STATEMENTS = ["CALL", "POP_TOP"], ["CALL_KW", "POP_TOP"]
-SUPPRESSED_BY_WITH = (  # the last three instructions, before and since Python 3.14
-    ["POP_EXCEPT", "POP_TOP", "POP_TOP"],
-    ["POP_TOP", "POP_TOP", "POP_TOP"],
-)
+SUPPRESSED_BY_WITH = ["POP_TOP", "POP_TOP", "POP_TOP"]  # the last three instructions
 
 
 class _Return(NamedTuple):
@@ -159,7 +155,7 @@ def _names(code: CodeType) -> list[tuple[int, Name]]:
             names.append((_line(step), ("AssertionError",)))
         elif step.opname in VARIABLE_LOADS:
             names.append((_line(step), _name_at(steps, index)))
-        elif step.opname in ATTRIBUTE_LOADS:
+        elif step.opname == "LOAD_ATTR":
             names.append((_line(step), ("", step.argval)))
         elif iscode(step.argval):
             names += _names(step.argval)
@@ -176,18 +172,15 @@ def _returns(code: CodeType) -> list[_Return]:
     ]
     returns = []
     for index, (before, step) in enumerate(pairwise(steps)):
-        if step.opname == "RETURN_CONST":
-            value = step.argval
-            earlier = steps[: index + 1]
-        elif step.opname != "RETURN_VALUE":
+        if step.opname != "RETURN_VALUE":
             continue
-        elif before.opname in CONSTANT_LOADS and not step.is_jump_target:
+        if before.opname in CONSTANT_LOADS and not step.is_jump_target:
             value = before.argval
             earlier = steps[:index]
         else:  # a jump to it comes from ``and`` or ``or``
             value = COMPUTED
             earlier = []
-        if [instruction.opname for instruction in earlier[-3:]] in SUPPRESSED_BY_WITH:
+        if [instruction.opname for instruction in earlier[-3:]] == SUPPRESSED_BY_WITH:
             continue  # every ``with`` has this exit, and hardly any takes it
         callee = () if step.is_jump_target else _callee(steps, before)
         follows_a_call = [
@@ -211,7 +204,7 @@ def _callee(steps: list[Instruction], call: Instruction) -> Name:
 
 
 def _name_at(steps: list[Instruction], index: int) -> Name:
-    attributes = takewhile(lambda x: x.opname in ATTRIBUTE_LOADS, steps[index + 1 :])
+    attributes = takewhile(lambda x: x.opname == "LOAD_ATTR", steps[index + 1 :])
     return steps[index].argval, *(attribute.argval for attribute in attributes)
 
 

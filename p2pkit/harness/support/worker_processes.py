@@ -93,9 +93,7 @@ def _worker_ends(pool: Any) -> list[Connection]:
 
 def processor_count() -> int:
     """Return how many processors this process may use."""
-    if hasattr(os, "sched_getaffinity"):
-        return len(os.sched_getaffinity(0))
-    return os.cpu_count() or 1
+    return os.process_cpu_count() or 1
 
 
 @contextmanager

@@ -63,7 +63,7 @@ def sweep(
     client: Any = None,
     cache: str | os.PathLike[str] | None = None,
     progress: ProgressMode = "auto",
-) -> pd.DataFrame:
+) -> "pd.DataFrame":
     """Call ``function(seed=seed, **parameters)`` for each cell of a grid, in parallel.
 
     Each cell has its own process, so results do not depend on the number of workers.

@@ -30,12 +30,12 @@ class Roles(NamedTuple):
 
 
 def plot_intervals(
-    table: pd.DataFrame,
+    table: "pd.DataFrame",
     x: str,
     y: str | Sequence[str],
     by: str | None = None,
-    ax: Axes | None = None,
-) -> Axes:
+    ax: "Axes | None" = None,
+) -> "Axes":
     """Plot the means of a `sweep` with their 95% confidence intervals, for a slide.
 
     An axis is logarithmic if its values span orders of magnitude. The interval of a

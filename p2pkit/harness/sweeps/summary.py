@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     import pandas as pd
 
 
-def intervals(table: pd.DataFrame, confidence: float = 0.95) -> pd.DataFrame:
+def intervals(table: "pd.DataFrame", confidence: float = 0.95) -> "pd.DataFrame":
     """Return the mean and confidence interval of each measurement of a `sweep`.
 
     Columns that are not numbers, such as text or durations, are left out.

@@ -607,7 +607,7 @@ class Trial:
         within_s: float = 60.0,
         memory_bytes: float = 1e9,
         **bounds: Any,
-    ) -> Exploration:
+    ) -> "Exploration":
         """Try every order of messages, timers, calls and faults within some bounds.
 
         The result is true only if the search is complete and finds no violation, so a

@@ -179,7 +179,7 @@ class Packets:
             int(records.link[index]),
         )
 
-    def packets(self, mask: Any = None, limit: int | None = None) -> PacketList:
+    def packets(self, mask: Any = None, limit: int | None = None) -> "PacketList":
         """Return the selected packets, dissected, as a scapy `PacketList`.
 
         Parameters
@@ -209,12 +209,12 @@ class Packets:
         return len(self.records)
 
     @overload
-    def __getitem__(self, index: int) -> Packet: ...
+    def __getitem__(self, index: int) -> "Packet": ...
 
     @overload
-    def __getitem__(self, index: slice | type[Packet]) -> PacketList: ...
+    def __getitem__(self, index: "slice | type[Packet]") -> "PacketList": ...
 
-    def __getitem__(self, index: int | slice | type[Packet]) -> Packet | PacketList:
+    def __getitem__(self, index: "int | slice | type[Packet]") -> "Packet | PacketList":
         wanted = (
             "packets are selected by a number, a slice or a layer class such as UDP"
         )
@@ -263,31 +263,31 @@ class Packets:
             parts.append(f"incomplete: its recorder dropped {self.records.dropped:,}")
         return f"<Packets: {'; '.join(parts)}>"
 
-    def table(self) -> pd.DataFrame:
+    def table(self) -> "pd.DataFrame":
         """Return a table with one row per packet; see `capture.reading.table`."""
         from p2pkit.observe.capture.reading import table
 
         return table(self.reading)
 
-    def messages(self) -> pd.DataFrame:
+    def messages(self) -> "pd.DataFrame":
         """Return a table with one row per message, from datagrams and streams."""
         from p2pkit.observe.capture.messages import messages_table
 
         return messages_table(self.said)
 
-    def streams(self) -> pd.DataFrame:
+    def streams(self) -> "pd.DataFrame":
         """Return a table with one row per TCP stream, with its byte counts."""
         from p2pkit.observe.capture.messages import streams_table
 
         return streams_table(self.said)
 
-    def ledger(self) -> Ledger:
+    def ledger(self) -> "Ledger":
         """Return an itemized account of payload and overhead bytes on the wire."""
         from p2pkit.observe.capture.ledger import ledger
 
         return ledger(self.said, self.note)
 
-    def between(self, a: int | str, b: int | str, limit: int = 200) -> Conversation:
+    def between(self, a: int | str, b: int | str, limit: int = 200) -> "Conversation":
         """Return the packets between two nodes, decoded and printable.
 
         Parameters
@@ -341,7 +341,7 @@ class Packets:
         return names[node]
 
     @property
-    def flights(self) -> list[MessageTransit]:
+    def flights(self) -> "list[MessageTransit]":
         """A send and receive record for every message, for space-time diagrams."""
         from p2pkit.observe.capture.replay import flights
 
@@ -353,7 +353,7 @@ class Packets:
         wire = self.reading.wire
         return wire.codec if wire is not None else None
 
-    def film(self, step_s: float | None = None) -> Film:
+    def film(self, step_s: float | None = None) -> "Film":
         """Return the capture as a playable recording of the traffic between nodes.
 
         Parameters
@@ -383,7 +383,7 @@ class Packets:
         return _file_stamp(self.path) != self._stamp
 
     @property
-    def said(self) -> Messages:
+    def said(self) -> "Messages":
         """The parsed messages that underlie the tables, with their bytes."""
         from p2pkit.observe.capture.messages import Messages
 
@@ -399,7 +399,7 @@ class Packets:
         return self.records.damage
 
     @property
-    def records(self) -> Records:
+    def records(self) -> "Records":
         """The index of the packets, with their bytes; its arrays are read-only."""
         from p2pkit.observe.capture.files import read_records
 
@@ -416,7 +416,7 @@ class Packets:
         return self._records
 
     @property
-    def reading(self) -> Reading:
+    def reading(self) -> "Reading":
         """The parsed columns for all tables; its arrays are read-only."""
         records = self.records
         protocol, reading = self.__dict__.get("_reading", (None, None))

@@ -9,7 +9,7 @@ if TYPE_CHECKING:
     from p2pkit.protocols.chord.member import Chord
 
 
-def start_converged(nodes: Sequence[Chord]) -> None:
+def start_converged(nodes: "Sequence[Chord]") -> None:
     """Fill the tables of all nodes, and start their maintenance."""
     _drop_colliding_positions(nodes)
     fill_all_tables(nodes)

@@ -28,10 +28,10 @@ class ExpandingRing(Rule, frozen=True, kw_only=True):
     # Seconds to wait for hits before the next flood
     ring_s: Annotated[float, Meta(gt=0)] = 1.0
 
-    def begin(self, router: Router, search: Search) -> None:
+    def begin(self, router: "Router", search: "Search") -> None:
         self._flood(router, search, 0)
 
-    def lasts_s(self, config: GnutellaConfig) -> float:
+    def lasts_s(self, config: "GnutellaConfig") -> float:
         return self.ring_s * len(self.ttls)
 
     def _flood(self, router: Router, search: Search, number: int) -> None:

@@ -84,7 +84,7 @@ class RandomWalk(Rule, frozen=True, kw_only=True):
     # How long the search lasts; with its final ping, less than a call's 60 s on sockets
     walk_s: Annotated[float, Meta(gt=0)] = 50.0
 
-    def begin(self, router: Router, search: Search) -> None:
+    def begin(self, router: "Router", search: "Search") -> None:
         """Send each walker to its first neighbor."""
         home = router.ctx.me.address
         first = router.new_query(search, 1)
@@ -94,7 +94,7 @@ class RandomWalk(Rule, frozen=True, kw_only=True):
             query = msgspec.structs.replace(first, ext=router.courses.write(walker))
             router.send([choose_link(router, neighbors, self.bias)], query)
 
-    def lasts_s(self, config: GnutellaConfig) -> float:
+    def lasts_s(self, config: "GnutellaConfig") -> float:
         return self.walk_s
 
 

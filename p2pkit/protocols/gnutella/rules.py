@@ -44,7 +44,7 @@ class Rule(Settings, frozen=True, kw_only=True):
         """Send the first query; timers may send more until `search.done`."""
         raise NotImplementedError
 
-    def lasts_s(self, config: GnutellaConfig) -> float:
+    def lasts_s(self, config: "GnutellaConfig") -> float:
         """Return how long a search waits for hits, in seconds."""
         return config.search_s
 

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from p2pkit.protocols.kademlia.node import Kademlia
 
 
-def start_converged(nodes: Sequence[Kademlia]) -> None:
+def start_converged(nodes: "Sequence[Kademlia]") -> None:
     """Fill the routing tables of nodes that are sorted by id, and start maintenance."""
     contacts = [node.ctx.me for node in nodes]
     ids = [contact.id for contact in contacts]

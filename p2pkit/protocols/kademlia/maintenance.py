@@ -41,7 +41,7 @@ _FRUITLESS_REPAIRS = 2  # calls of `maintain` without effect, until it pings all
 class Maintenance:
     """Joining and periodic bucket refreshes for one node."""
 
-    def __init__(self, node: Kademlia) -> None:
+    def __init__(self, node: "Kademlia") -> None:
         self.node = node
         self.config = node.config
         self.interval_s = node.config.look_around_s

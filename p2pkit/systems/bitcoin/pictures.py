@@ -22,8 +22,8 @@ if TYPE_CHECKING:
 
 
 def block_tree(
-    trace: Iterable[Record], heights: int = 20, ax: Axes | None = None
-) -> Axes:
+    trace: Iterable[Record], heights: int = 20, ax: "Axes | None" = None
+) -> "Axes":
     """Draw the last `heights` levels of the block tree; stale blocks are pale.
 
     Each block is labeled with the first node to have it, each tip with its node count.
@@ -61,7 +61,7 @@ def block_tree(
     return say(ax, f"{stale} of {len(shown)} blocks are stale", "height", "")
 
 
-def tips_in_time(trace: Iterable[Record], ax: Axes | None = None) -> Axes:
+def tips_in_time(trace: Iterable[Record], ax: "Axes | None" = None) -> "Axes":
     """Draw each node's tip as a band of colors, with forks and reorganizations."""
     check_kinds(trace, EVENTS)
     records = kept(trace)

@@ -34,7 +34,7 @@ BAR_STYLES = {
 MAX_ROWS = 40
 
 
-def tasks(report: Any, ax: Axes | None = None) -> Axes:
+def tasks(report: Any, ax: "Axes | None" = None) -> "Axes":
     """Draw a row per host and a bar per task; sample the hosts if there are many."""
     hosts = sorted((_kind(report, host.name), host.name) for host in report.hosts)
     hosts = hosts[:: ceil(len(hosts) / MAX_ROWS) or 1]
@@ -59,7 +59,7 @@ def tasks(report: Any, ax: Axes | None = None) -> Axes:
     return _with_legend(ax)
 
 
-def states(report: Any, ax: Axes | None = None) -> Axes:
+def states(report: Any, ax: "Axes | None" = None) -> "Axes":
     """Plot the work units that are unsent, sent, awaiting a quorum and done."""
     ax = ax or axes()
     units = report.units
@@ -87,7 +87,7 @@ def states(report: Any, ax: Axes | None = None) -> Axes:
     return _with_legend(ax)
 
 
-def slipped(report: Any, truth: Iterable[Any], ax: Axes | None = None) -> Axes:
+def slipped(report: Any, truth: Iterable[Any], ax: "Axes | None" = None) -> "Axes":
     """Draw a marker per work unit: correct, correct despite a bad result, or wrong."""
     wrong = set(report.wrong(truth))
     size = len(report.units)
@@ -112,7 +112,7 @@ def slipped(report: Any, truth: Iterable[Any], ax: Axes | None = None) -> Axes:
     return _with_legend(ax)
 
 
-def credit(report: Any, ax: Axes | None = None) -> Axes:
+def credit(report: Any, ax: "Axes | None" = None) -> "Axes":
     """Draw each host's credit against the work it returned; fair is the diagonal."""
     ax = ax or axes()
     paid = defaultdict[int, float](float)

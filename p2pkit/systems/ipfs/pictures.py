@@ -20,8 +20,8 @@ EDGE_COLOR = "#31688e"
 
 
 def dag(
-    root: Cid, blocks: Blocks, before: Cid | None = None, ax: Axes | None = None
-) -> Axes:
+    root: Cid, blocks: Blocks, before: Cid | None = None, ax: "Axes | None" = None
+) -> "Axes":
     """Draw a DAG with its root at the left; a shared block is drawn only once.
 
     A box shows the end of a block's CID and what the block is. Given the root of an

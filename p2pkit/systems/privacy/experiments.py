@@ -292,7 +292,7 @@ def circuits(
 
 
 def hop_views(
-    cluster: Cluster, packets: Packets, path: Sequence[Address], message: bytes
+    cluster: "Cluster", packets: "Packets", path: Sequence[Address], message: bytes
 ) -> list[dict[str, Any]]:
     """Return what each node of `path` finds in its own packets, using its own key.
 

@@ -187,7 +187,7 @@ def under_churn(
 
 def broken_promises(
     stores: Mapping[str, Mapping[str, Any]], seeds: Iterable[int]
-) -> pd.DataFrame:
+) -> "pd.DataFrame":
     """Count the runs that violate each guarantee, for named `Dynamo` settings."""
     runs = list(seeds)
 

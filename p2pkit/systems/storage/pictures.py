@@ -26,7 +26,7 @@ MAX_VALUE_CHARS = 24
 """Maximum characters of a value shown in a box."""
 
 
-def fragments(cluster: Any, ax: Axes | None = None) -> Axes:
+def fragments(cluster: Any, ax: "Axes | None" = None) -> "Axes":
     """Draw the fragments of a `Storage`: a row per value, a column per node.
 
     Dark squares are the data itself, light ones parity; hatched nodes are down.
@@ -58,7 +58,9 @@ def fragments(cluster: Any, ax: Axes | None = None) -> Axes:
     return ax
 
 
-def redundancy(counts: Sequence[Sequence[int]], k: int, ax: Axes | None = None) -> Axes:
+def redundancy(
+    counts: Sequence[Sequence[int]], k: int, ax: "Axes | None" = None
+) -> "Axes":
     """Draw the fragments that each value has, second by second; the first in bold."""
     ax = ax or axes(height=2.4)
     for number, curve in enumerate(zip(*counts, strict=True)):
@@ -71,7 +73,7 @@ def redundancy(counts: Sequence[Sequence[int]], k: int, ax: Axes | None = None) 
     return ax
 
 
-def siblings(cluster: Any, key: bytes | str, ax: Axes | None = None) -> Axes:
+def siblings(cluster: Any, key: bytes | str, ax: "Axes | None" = None) -> "Axes":
     """Draw the results of gets of a `Dynamo` key, ordered by their vector clocks.
 
     An arrow leads to a state whose clock includes all writes of the previous one.

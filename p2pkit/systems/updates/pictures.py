@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     from matplotlib.axes import Axes
 
 
-def patched(times_s: Mapping[str, Sequence[float]], ax: Axes | None = None) -> Axes:
+def patched(times_s: Mapping[str, Sequence[float]], ax: "Axes | None" = None) -> "Axes":
     """Plot the share of machines patched over time, one curve per delivery method."""
     ax = ax or axes()
     for (way, times), (color, _, dashes) in zip(times_s.items(), cycle(LINES)):

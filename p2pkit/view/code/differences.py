@@ -1,10 +1,10 @@
 """The story of a comparison: both sides of each step, the edit, and the outcomes."""
 
-import inspect
 from collections.abc import Iterator, Sequence
 from itertools import zip_longest
 from typing import Any
 
+from p2pkit.core._inspect import signature
 from p2pkit.core.value_text import value_text
 from p2pkit.protocols.wording import counted, listed
 from p2pkit.view.code import answer
@@ -309,7 +309,7 @@ def _defaults_of(kind: type[Any]) -> dict[tuple[str, str], Any]:
     return {
         (method.__name__, name): plain_copy(parameter.default)
         for method in methods_of(kind)
-        for name, parameter in inspect.signature(method).parameters.items()
+        for name, parameter in signature(method).parameters.items()
         if parameter.default is not parameter.empty
     }
 

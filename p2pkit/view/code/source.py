@@ -57,7 +57,7 @@ def methods_of(kind: type[Any]) -> list[FunctionType]:
             if isinstance(member, property):
                 member = member.fget
             function = getattr(member, "__func__", member)
-            # From Python 3.14 on, a class has a function for its annotations.
+            # A class also has a function for its annotations.
             if (
                 isinstance(function, FunctionType)
                 and function.__name__ != "__annotate__"

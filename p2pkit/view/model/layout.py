@@ -906,7 +906,7 @@ def _natural_sort(names: Iterable[str]) -> list[str]:
 # Conversion of a cluster, a scene or a graph into one kind of graph for drawing.
 
 
-def overlay_of(shown: Any, is_bare: bool = False) -> Overlay:
+def overlay_of(shown: Any, is_bare: bool = False) -> "Overlay":
     """Return the directed overlay graph, in the format of `observe.overlay_graph`.
 
     If `shown` is a graph it is returned as is, so do not modify it. Otherwise nodes

@@ -753,7 +753,7 @@ MEASURES: dict[str, tuple[str, Callable[[Overlay, str], float]]] = {
 """Each measure by name: its legend label and the function that computes it."""
 
 
-def measure_nodes(graph: Overlay, by: ColorBy) -> tuple[dict[str, float], str]:
+def measure_nodes(graph: "Overlay", by: ColorBy) -> tuple[dict[str, float], str]:
     """Return a measure's value for each node that has one, and its label.
 
     Raises `LocalProtocolError` if the measure is unknown or the graph has no counters.

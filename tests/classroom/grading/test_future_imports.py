@@ -1,6 +1,5 @@
 """A future import holds from its statement on, as in IPython, on every path."""
 
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -46,9 +45,6 @@ class Stamp:
         self.value = typing.get_type_hints(Stamp)["value"](value)
 """
 
-# Since Python 3.14, a class can name itself in an annotation without the import.
-IS_LAZY = sys.version_info >= (3, 14)
-
 # The added cells, which come before the exercise, and whether it then works.
 NOTEBOOKS = {
     "in the helper's cell": ([FUTURE + STAMP], True),
@@ -60,11 +56,11 @@ NOTEBOOKS = {
     "with a type of a later cell": ([FUTURE, RESOLVED_LATER, "Count = int"], True),
     "after code that needs types": ([EVALUATED + FUTURE], True),
     "before code that needs types": ([FUTURE, EVALUATED], False),
-    "in a later cell": ([STAMP, FUTURE], IS_LAZY),
-    "later in the cell": ([STAMP + FUTURE], IS_LAZY),
-    "in a cell that does not parse": ([FUTURE + "def (", STAMP], IS_LAZY),
-    "of another feature": (["from __future__ import division", STAMP], IS_LAZY),
-    "nowhere": ([STAMP], IS_LAZY),
+    "in a later cell": ([STAMP, FUTURE], True),
+    "later in the cell": ([STAMP + FUTURE], True),
+    "in a cell that does not parse": ([FUTURE + "def (", STAMP], True),
+    "of another feature": (["from __future__ import division", STAMP], True),
+    "nowhere": ([STAMP], True),
 }
 each_notebook = pytest.mark.parametrize(
     ("cells", "works"), NOTEBOOKS.values(), ids=NOTEBOOKS

@@ -12,7 +12,6 @@ import threading
 import time
 import weakref
 
-TICK_NS = 15_625_000
 MACOS_DATAGRAM_BYTES = 9216  # net.inet.udp.maxdgram
 
 
@@ -66,15 +65,6 @@ def serialized_pipes():
     os.read = read
     sys.addaudithook(audit)
     del os.fork
-
-
-def coarse_clocks():
-    """Windows before Python 3.13: only perf_counter is finer than 15.6 ms."""
-    wall_ns, monotonic_ns = time.time_ns, time.monotonic_ns
-    time.time_ns = lambda: wall_ns() // TICK_NS * TICK_NS
-    time.monotonic_ns = lambda: monotonic_ns() // TICK_NS * TICK_NS
-    time.time = lambda: time.time_ns() / 1e9
-    time.monotonic = lambda: time.monotonic_ns() / 1e9
 
 
 def sleep():

@@ -27,7 +27,7 @@ REANNOUNCE_S = 60.0  # between announcements of our own unconfirmed payment
 
 
 class Relay:
-    def __init__(self, node: Bitcoin) -> None:
+    def __init__(self, node: "Bitcoin") -> None:
         self.node = node
         self.ctx = node.ctx
         self.peers = node.peers.ready
