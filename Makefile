@@ -8,10 +8,9 @@ BIN := $(VENV)/bin
 # The newest Python that we have tested. For a later one, some pins would have no wheel.
 # .python-version, .github/, docker/, the README and docs/install.md name it too.
 NEWEST := 3.15
-# The oldest Python that p2pkit runs on, and the last that has libtorrent.
-OLDEST := 3.13
+# The oldest Python that p2pkit runs on, because the playground's Pyodide has it.
+OLDEST := 3.14
 OLDEST_PYTHON := $(or $(P2PKIT_OLDEST_PYTHON),python$(OLDEST))
-ON_OLDEST := --no-print-directory VENV=$(VENV)/python$(OLDEST) PYTHON="$(OLDEST_PYTHON)"
 CHECK_NEWER := import sys; newest = tuple(map(int, "$(NEWEST)".split("."))); \
 	print("yes" if sys.version_info[:2] > newest else "")
 # With `=`, these are expanded in a recipe, when the environment exists.
@@ -38,8 +37,6 @@ WAITING := sockets and not (browser or alone)
 BROWSING := browser and not alone
 
 SMOKE_TESTS := $(addprefix tests/,core faults sim docs/test_examples.py)
-LIBTORRENT_TESTS := $(addprefix tests/,protocols/kademlia systems/bittorrent \
-	harness/conformance classroom/labs/test_lab13_project.py classroom/lectures)
 NOTEBOOKS := $(wildcard notebooks/*.ipynb)
 LECTURE_TESTS := tests/notebooks/run_lectures.py
 WITH_LECTURES := -o python_files="test_*.py $(notdir $(LECTURE_TESTS))"
@@ -50,8 +47,8 @@ SOLVED_LABS := $(wildcard labs/source/*/*.ipynb)
 NBVAL := --nbval-lax --nbval-current-env --nbval-cell-timeout=120 --timeout=240 \
 	-p tests.support.kernel_transport
 
-.PHONY: help env lab nbgrader test test-oldest test-all test-libtorrent course thorough \
-	quick smoke lint libtorrent-tests style types conventions fmt notebooks browser docs-build docs bench image docker-test wheel-test \
+.PHONY: help env lab nbgrader test test-oldest test-all course thorough \
+	quick smoke lint style types conventions fmt notebooks browser docs-build docs bench image docker-test wheel-test \
 	windows-test playground playground-test mutants clean
 
 help:
@@ -61,7 +58,6 @@ help:
 	@echo "make test         ruff, the kit's fast tests and the README's promises: a few minutes"
 	@echo "make test-all     the rest: mypy, the add-ons, the tests marked slow, and make course"
 	@echo "make test-oldest  make test with Python $(OLDEST), in an environment of its own"
-	@echo "make test-libtorrent  the tests and the lecture that need libtorrent, in that environment"
 	@echo "make course       the lectures and lab notebooks that make test leaves out"
 	@echo "make thorough     large sizes and more seeds, before a release"
 	@echo "make lint         ruff, Deno, mypy and the repository's conventions; make fmt formats"
@@ -79,7 +75,7 @@ help:
 env: $(VENV)/.dev
 
 $(BIN)/pip:
-	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 13) and "p2pkit needs Python $(OLDEST) or newer: make PYTHON=python$(NEWEST)")'
+	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 14) and "p2pkit needs Python $(OLDEST) or newer: make PYTHON=python$(NEWEST)")'
 	$(PYTHON) -m venv $(VENV)
 
 $(VENV)/.student $(VENV)/.dev: $(VENV)/.%: pyproject.toml constraints.txt | $(BIN)/pip
@@ -136,16 +132,7 @@ test: style
 	$(PYTEST) $(NBVAL) $(FIRST_LAB)
 
 test-oldest: | $(BIN)/pip
-	$(MAKE) $(ON_OLDEST) test
-
-test-libtorrent: | $(BIN)/pip
-	$(MAKE) $(ON_OLDEST) libtorrent-tests
-
-# Without the import, a missing libtorrent would only skip the tests.
-libtorrent-tests: env
-	$(BIN)/python -c "import libtorrent"
-	$(PYTEST) -m "$(USUAL)" -k "libtorrent or torrent_client" -n 2 --dist loadfile $(LIBTORRENT_TESTS)
-	$(PYTEST) $(NBVAL) $(wildcard notebooks/*_kademlia.ipynb)
+	$(MAKE) --no-print-directory VENV=$(VENV)/python$(OLDEST) PYTHON="$(OLDEST_PYTHON)" test
 
 # Only what `make test` leaves out: `make test test-all` runs everything once.
 test-all: env

@@ -13,7 +13,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [test, test-oldest, test-all, test-libtorrent, wheel-test, docker-test]
+        target: [test, test-oldest, test-all, wheel-test, docker-test]
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     steps:
@@ -44,7 +44,7 @@ jobs:
       fail-fast: false
       matrix:
         system: [windows-latest, macos-latest]
-        python: ["3.13", "3.15"]
+        python: ["3.14", "3.15"]
     runs-on: ${{ matrix.system }}
     timeout-minutes: 40
     defaults:

@@ -1,12 +1,12 @@
 """The doctor's table and its JSON give the same advice."""
 
 import json
+import shlex
 import sys
-from types import SimpleNamespace
 
 import pytest
 
-from p2pkit.classroom.cli.commands import probe_grading
+from p2pkit.classroom.cli.commands import probe_grading, probe_libtorrent
 from p2pkit.cli import doctor
 from tests.support.sandbox import needs_sandbox
 
@@ -58,23 +58,23 @@ def test_packet_sockets_are_probed_on_host_and_private_networks(monkeypatch):
     assert inside[0] == "limited"
 
 
-@pytest.mark.parametrize("name", ["libtorrent", "uvloop"])
-def test_advice_says_that_pip_may_skip_a_package(monkeypatch, name):
+def test_advice_says_that_pip_may_skip_a_package(monkeypatch):
     monkeypatch.setattr(doctor, "find_spec", lambda _: None)
-    monkeypatch.setattr(doctor, "sys", SimpleNamespace(version_info=(3, 13, 2)))
 
-    assert "not built for every platform" in doctor.CHECKS[name]()[2]
+    assert "not built for every platform" in doctor.CHECKS["uvloop"]()[2]
 
 
-@pytest.mark.parametrize("minor", [14, 15])
-def test_no_command_is_offered_for_a_python_without_libtorrent(monkeypatch, minor):
-    monkeypatch.setattr(doctor, "find_spec", lambda _: None)
-    monkeypatch.setattr(doctor, "sys", SimpleNamespace(version_info=(3, minor, 0)))
+def test_setup_command_of_libtorrent_is_printed_whole(monkeypatch, capsys, tmp_path):
+    monkeypatch.delenv("P2PKIT_LIBTORRENT_PYTHON", raising=False)
+    monkeypatch.setenv("HOME", str(tmp_path))
+    monkeypatch.setattr(doctor, "CHECKS", {})
+    monkeypatch.setattr(doctor, "loaded", lambda _: {"libtorrent": probe_libtorrent})
+    monkeypatch.setenv("COLUMNS", "40")
 
-    _, _, advice = doctor.CHECKS["libtorrent"]()
+    doctor.run_doctor(as_json=False)
 
-    assert "needs Python 3.13" in advice
-    assert "install" not in advice
+    command = shlex.split(capsys.readouterr().out.splitlines()[-1])
+    assert command == [sys.executable, "-m", "p2pkit", "setup-libtorrent"]
 
 
 @needs_sandbox

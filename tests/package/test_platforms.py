@@ -3,10 +3,8 @@
 import re
 import subprocess
 import sys
-import tomllib
 
 import pytest
-from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
 from tests.package.environments import CONSTRAINTS
@@ -14,7 +12,7 @@ from tests.repository import tree
 
 MAKEFILE = (tree.ROOT / "Makefile").read_text("utf-8")
 (NEWEST_MINOR,) = re.findall(r"(?m)^NEWEST := 3\.(\d+)$", MAKEFILE)
-PYTHONS = [f"3.{minor}" for minor in range(13, int(NEWEST_MINOR) + 1)]
+PYTHONS = [f"3.{minor}" for minor in range(14, int(NEWEST_MINOR) + 1)]
 OLDEST, NEWEST = PYTHONS[0], PYTHONS[-1]
 PLATFORMS = {
     "x86_64-manylinux_2_28": PYTHONS,
@@ -44,37 +42,6 @@ def test_student_resolves_to_binary_wheels(uv, platform, python):
 
     assert "\njupyterlab==" in resolved
     assert pinned_names(resolved) <= pinned_names(CONSTRAINTS.read_text("utf-8"))
-
-
-@pytest.mark.parametrize(
-    ("system", "machine", "version", "is_installed"),
-    [
-        ("linux", "x86_64", "#1 SMP Debian 6.1.0-18", True),
-        ("linux", "aarch64", "#1 SMP", True),
-        ("linux", "riscv64", "#1 SMP", False),
-        ("win32", "AMD64", "10.0.22631", True),
-        ("win32", "ARM64", "10.0.22631", False),
-        ("darwin", "arm64", "Darwin Kernel Version 22.6.0: Wed Jul  5", False),
-        ("darwin", "arm64", "Darwin Kernel Version 23.0.0: Fri Sep 15", True),
-        ("darwin", "x86_64", "Darwin Kernel Version 23.0.0: Fri Sep 15", False),
-    ],
-)
-def test_libtorrent_is_required_only_where_it_has_a_wheel(
-    system, machine, version, is_installed
-):
-    project = tomllib.loads((tree.ROOT / "pyproject.toml").read_text("utf-8"))[
-        "project"
-    ]
-    clients = map(Requirement, project["optional-dependencies"]["clients"])
-    environment = {
-        "python_version": OLDEST,
-        "platform_python_implementation": "CPython",
-        "sys_platform": system,
-        "platform_machine": machine,
-        "platform_version": version,
-    }
-
-    assert any(one.marker.evaluate(environment) for one in clients) == is_installed
 
 
 @pytest.mark.slow

@@ -16,7 +16,7 @@ from tests.support.sizes import large
 pytestmark = [pytest.mark.installs, pytest.mark.timeout(900)]
 
 PYTHONS = {
-    "lowest-direct": os.environ.get("P2PKIT_OLDEST_PYTHON", shutil.which("python3.13")),
+    "lowest-direct": os.environ.get("P2PKIT_OLDEST_PYTHON", shutil.which("python3.14")),
     "highest": sys.executable,
 }
 TEST_TOOLS = "hypothesis", "psutil", "pytest-timeout", "pytest-xdist"
@@ -31,7 +31,7 @@ only_highest_in_ci = pytest.mark.parametrize(
 def programs(request, uv, wheel, tmp_path_factory):
     """The `bin` folder of an environment with the extra `student`, without pins."""
     if not (python := PYTHONS[request.param]):
-        pytest.skip("Python 3.13 is not installed")
+        pytest.skip("Python 3.14 is not installed")
     folder = tmp_path_factory.mktemp(request.param)
     uv("venv", "--python", python, folder)
     install = "pip", "install", "--python", folder / "bin/python"

@@ -8,7 +8,7 @@ from pathlib import Path
 from tests.cluster.room import machine
 from tests.package.environments import CONSTRAINTS, ENVIRONMENT, git, run
 
-PYTHON_VERSION = "3.13"  # the oldest, which has libtorrent
+PYTHON_VERSION = "3.14"  # the oldest
 LINKER = "x86_64-w64-mingw32-ld"
 PROGRAMS = {
     "wine": "Debian's wine and wine64",
@@ -27,7 +27,7 @@ SETTINGS = {
     "WINEDEBUG": "-all",
     "WINEPATH": r"C:\Python;C:\Python\Library\bin",
     # No Mono, Gecko or menu entries. conda-forge ships Microsoft's own C and C++
-    # libraries; with Wine's, libtorrent misses the notifications of its threads.
+    # libraries; with Wine's, C++ code can miss the notifications of its threads.
     "WINEDLLOVERRIDES": "mscoree=;mshtml=;winemenubuilder.exe=;ucrtbase,msvcp140=n,b",
 }
 

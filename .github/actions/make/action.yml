@@ -9,10 +9,14 @@ inputs:
 runs:
   using: composite
   steps:
+    # For libtorrent; `p2pkit setup-libtorrent` finds it on the PATH.
+    - uses: actions/setup-python@v5
+      with:
+        python-version: "3.13"
     - id: oldest
       uses: actions/setup-python@v5
       with:
-        python-version: "3.13"
+        python-version: "3.14"
     - id: newest
       uses: actions/setup-python@v5
       with:

@@ -33,6 +33,7 @@ LOOPBACK_SETTINGS = {
 SHARED_HOST_SETTINGS = {"dht_block_ratelimit": 32 * 5}
 
 PARENT_CHECK_MS = 500
+NO_ANSWER = 'no node answers there. Is the cluster running, without network="private"?'
 
 
 class DhtSession:
@@ -83,8 +84,11 @@ class DhtSession:
 
     def _finish(self, alert: Any) -> None:
         match type(alert).__name__, self.awaited:
-            case "dht_bootstrap_alert", ("join", _):
-                self._reply((libtorrent.__version__, self.session.listen_port()))
+            case "dht_bootstrap_alert", ("join", _):  # also if nobody answered
+                self.session.post_session_stats()
+            case "session_stats_alert", ("join", _):
+                error = "" if alert.values["dht.dht_messages_in"] else NO_ANSWER
+                self._reply((libtorrent.__version__, self.session.listen_port()), error)
             case "dht_put_alert", ("put", key) if alert.target == key:
                 self._reply(key.to_bytes())
             case "dht_immutable_item_alert", ("get", key) if alert.target == key:

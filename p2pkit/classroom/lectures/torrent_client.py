@@ -87,9 +87,14 @@ class TorrentClient(Closing):
     """
 
     def __init__(self, bootstrap: Address) -> None:
+        try:
+            python = libtorrent_python()
+        except LabError as error:
+            reason = f"the step with libtorrent is skipped and costs no points: {error}"
+            raise LabError(reason) from None
         where = format_address(bootstrap)
         self._process = subprocess.Popen(
-            [libtorrent_python(), "-E", str(SCRIPT), where],  # -E: not our PYTHONPATH
+            [python, "-E", str(SCRIPT), where],  # -E: not our PYTHONPATH
             bufsize=0,
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
@@ -118,7 +123,10 @@ class TorrentClient(Closing):
 
     def put(self, value: bytes) -> Id:
         """Store an immutable item, and return its key."""
-        return Id.parse(self._call("put", value))
+        item: object = value
+        if isinstance(item, bytearray):  # it has no literal
+            item = bytes(item)
+        return Id.parse(self._call("put", item))
 
     def get(self, key: Id) -> Any:
         """Return the immutable item stored under `key`; None if it finds none."""
@@ -144,13 +152,13 @@ class TorrentClient(Closing):
         request = f"{(self._number, operation, arguments)!a}\n"
         try:
             ast.literal_eval(request)
-        except (SyntaxError, ValueError):
+        except SyntaxError, ValueError:
             reason = f"libtorrent cannot {operation} {arguments[0]!r}: pass bytes"
             raise LabError(reason) from None
         assert self._process.stdin is not None
         try:
             self._process.stdin.write(request.encode())
-        except (OSError, ValueError):  # the pipe is broken or closed
+        except OSError, ValueError:  # the pipe is broken or closed
             reason = f"libtorrent cannot {operation}: it has ended; start a new client"
             raise LabError(reason) from None
         return self._wait(operation)

@@ -22,6 +22,7 @@ from p2pkit.core import Id, format_address
 from p2pkit.core.libraries import bdecode, bencode
 from p2pkit.harness import LocalSubject
 from p2pkit.protocols import Kademlia
+from tests.support.libtorrent_client import require_libtorrent
 
 pytestmark = pytest.mark.slow
 
@@ -140,7 +141,7 @@ def test_program_that_exits_earns_nothing(notebook: dict[str, Any], code: str) -
 @on_linux
 @pytest.mark.sockets
 def test_libtorrent_finds_a_peer_through_the_solution(node: Any) -> None:
-    pytest.importorskip("libtorrent", reason="pip install -e '.[clients]'")
+    require_libtorrent()
     with Cluster(Kademlia, 16, processes=1, seed=13, progress="none") as cluster:
         cluster.wait_ready()
         node.ask(f"join {format_address(cluster.addresses[0])}")
@@ -158,7 +159,7 @@ def test_libtorrent_finds_a_peer_through_the_solution(node: Any) -> None:
 def test_libtorrent_finds_a_peer_that_only_the_solution_stores(
     notebook: dict[str, Any], argv: list[str], node: Any
 ) -> None:
-    pytest.importorskip("libtorrent", reason="pip install -e '.[clients]'")
+    require_libtorrent()
     with notebook["RunningNode"](argv) as other:
         other.ask(f"join {format_address(node.address)}")
         other.ask(f"announce {'cd' * 20} 7007")
@@ -169,13 +170,16 @@ def test_libtorrent_finds_a_peer_that_only_the_solution_stores(
 
 @on_linux
 @pytest.mark.sockets
-def test_last_section_can_run_twice_and_without_libtorrent(
+@pytest.mark.parametrize("has_libtorrent", [True, False])
+def test_last_section_can_run_twice(
     notebook: dict[str, Any],
     argv: list[str],
+    has_libtorrent: bool,
     monkeypatch: pytest.MonkeyPatch,
     capsys: pytest.CaptureFixture[str],
 ) -> None:
-    monkeypatch.setitem(sys.modules, "libtorrent", None)
+    python = require_libtorrent() if has_libtorrent else "no-such-python"
+    monkeypatch.setenv("P2PKIT_LIBTORRENT_PYTHON", python)
     cells = (one.source for one in COURSE.source(SLUG).cells)
     cell = next(one for one in cells if "TorrentClient(" in one)
     with Cluster(Kademlia, 8, processes=1, seed=13, progress="none") as cluster:
@@ -187,7 +191,10 @@ def test_last_section_can_run_twice_and_without_libtorrent(
         with notebook["demo_members"], notebook["bound_socket"](first.address):
             pass  # the first program has released its port
 
-    assert capsys.readouterr().out.count("libtorrent is not installed") == 2
+    printed = capsys.readouterr().out
+    finales = printed.count("libtorrent finds your peer: [('127.0.0.1', 7007)]")
+    skips = printed.count("skipped and costs no points")
+    assert (finales, skips) == ((2, 0) if has_libtorrent else (0, 2))
 
 
 def test_view_gives_the_students_node_its_own_state(notebook: dict[str, Any]) -> None:

@@ -1,35 +1,172 @@
+import signal
+import socket
+import subprocess
 import sys
+import threading
+from pathlib import Path
 
+import psutil
 import pytest
 
 from p2pkit import Cluster
 from p2pkit.classroom import TorrentClient
+from p2pkit.classroom.lectures import torrent_client
 from p2pkit.core import Id, LabError
 from p2pkit.protocols import Kademlia
+from tests.support.leaks import gone, until
+from tests.support.libtorrent_client import require_libtorrent
 
 pytestmark = pytest.mark.sockets
 
+on_linux = pytest.mark.skipif(sys.platform != "linux", reason="uses Linux's signals")
 
-def test_missing_libtorrent_raises_an_error_with_an_install_hint(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    monkeypatch.setitem(sys.modules, "libtorrent", None)
+BLOCKED_PARENT = """
+import os, sys
+from p2pkit.classroom import TorrentClient
+client = TorrentClient((sys.argv[1], int(sys.argv[2])))
+if sys.argv[3] == "True" and os.fork() == 0:
+    sys.stdin.read()
+    os._exit(0)
+print(client._process.pid, flush=True)
+client.get_peers(bytes(20))
+"""
 
-    with pytest.raises(LabError, match=r"pip install .*\[clients\]"):
+
+@pytest.fixture
+def cluster():
+    """A new one for each test: libtorrent waits 15 s for a client that has left."""
+    require_libtorrent()
+    with Cluster(Kademlia, 12, processes=1, seed=7, progress="none") as running:
+        yield running.wait_ready()
+
+
+@pytest.fixture
+def client(cluster):
+    with TorrentClient(cluster.addresses[0]) as joined:
+        yield joined
+
+
+@pytest.fixture
+def empty_home(monkeypatch, tmp_path):
+    monkeypatch.delenv("P2PKIT_LIBTORRENT_PYTHON", raising=False)
+    monkeypatch.setattr(Path, "home", lambda: tmp_path)
+    return tmp_path
+
+
+def test_missing_libtorrent_names_the_setup_command_and_installs_nothing(empty_home):
+    with pytest.raises(LabError, match=r"no points.*-m p2pkit setup-libtorrent$"):
+        TorrentClient(("127.0.0.1", 6881))
+
+    assert list(empty_home.iterdir()) == []
+
+
+@pytest.mark.parametrize(
+    ("python", "why"),
+    [(sys.executable, "No module named 'libtorrent'"), ("no-such-python", "Err")],
+    ids=["without libtorrent", "missing"],
+)
+def test_unusable_python_is_named_with_the_reason(monkeypatch, python, why):
+    monkeypatch.setenv("P2PKIT_LIBTORRENT_PYTHON", python)
+
+    with pytest.raises(LabError, match=f"{why}.*Set P2PKIT_LIBTORRENT_PYTHON"):
         TorrentClient(("127.0.0.1", 6881))
 
 
-def test_client_puts_gets_and_announces_to_a_cluster() -> None:
-    pytest.importorskip("libtorrent", reason="no wheel: pip install -e '.[clients]'")
-    infohash = Id(0xBEEF << 144)
-    with Cluster(Kademlia, 12, processes=1, seed=7, progress="none") as cluster:
-        cluster.wait_ready()
-        with TorrentClient(cluster.addresses[0]) as client:
-            ours, theirs = cluster[5].put(b"ours"), client.put(b"theirs")
-            client.announce(infohash, 51413)
+def test_failed_setup_says_what_it_needs(monkeypatch, empty_home):
+    monkeypatch.setenv("UV_OFFLINE", "1")
+    monkeypatch.setenv("UV_PYTHON_DOWNLOADS", "never")
+    monkeypatch.setenv("UV_CACHE_DIR", str(empty_home / "cache"))
+    monkeypatch.setenv("UV_NO_CONFIG", "1")
 
-            assert client.get(ours) == b"ours"
-            assert client.get(Id(5)) is None
-            assert cluster[9].get(theirs) == b"theirs"
-            cluster.wait_until(lambda one: one[3].get_peers(infohash), 20)
-            assert client.get_peers(infohash) == [("127.0.0.1", 51413)]
+    with pytest.raises(LabError, match="uv could not install libtorrent"):
+        torrent_client.set_up_libtorrent()
+    with pytest.raises(LabError, match="setup-libtorrent"):
+        torrent_client.libtorrent_python()
+
+
+def test_client_puts_gets_and_announces_to_a_cluster(cluster, client):
+    infohash = Id(0xBEEF << 144)
+    ours, theirs = cluster[5].put(b"ours\n\xff"), client.put(bytearray(b"theirs"))
+    client.announce(infohash, 51413)
+
+    assert client.get(ours) == b"ours\n\xff"
+    assert client.get(Id(5)) is None
+    assert cluster[9].get(theirs) == b"theirs"
+    cluster.wait_until(lambda running: running[3].get_peers(infohash), 20)
+    assert client.get_peers(infohash) == [("127.0.0.1", 51413)]
+
+
+def test_client_listens_only_on_loopback(client):
+    sockets = psutil.Process(client._process.pid).net_connections()
+
+    assert {each.laddr.ip for each in sockets} == {"127.0.0.1"}
+
+
+def test_client_survives_bad_arguments(cluster, client):
+    with pytest.raises(LabError, match="pass bytes"):
+        client.put(object())
+    with pytest.raises(LabError, match="cannot announce: OverflowError"):
+        client.announce(Id(1), 1 << 70)
+
+    assert client.get(cluster[5].put(b"still there")) == b"still there"
+
+
+def test_reply_to_an_abandoned_call_is_skipped(cluster, client, monkeypatch):
+    first, second = cluster[5].put(b"first"), cluster[5].put(b"second")
+
+    def interrupt_after_the_reply(_):
+        client._lines.put(client._lines.get(timeout=20))
+        raise KeyboardInterrupt
+
+    with monkeypatch.context() as patch:
+        patch.setattr(client, "_wait", interrupt_after_the_reply)
+        with pytest.raises(KeyboardInterrupt):
+            client.get(first)
+
+    assert client.get(second) == b"second"
+
+
+@on_linux
+def test_client_works_after_a_timeout_and_ctrl_c(cluster, client, monkeypatch):
+    with monkeypatch.context() as patch:
+        patch.setattr(torrent_client, "TIMEOUT_S", 0.1)
+        with pytest.raises(LabError, match=r"did not get_peers within 0\.1 s"):
+            client.get_peers(Id(6))
+    client._process.send_signal(signal.SIGINT)
+
+    assert client.get(cluster[5].put(b"next")) == b"next"
+
+
+def test_call_fails_when_the_process_ends(client):
+    threading.Timer(0.1, client._process.kill).start()
+
+    for _ in ("while waiting", "afterwards"):
+        with pytest.raises(LabError, match="it has ended"):
+            client.get_peers(Id(6))
+
+
+@pytest.mark.slow
+def test_join_without_an_answer_fails_and_leaves_no_process():
+    require_libtorrent()
+    before = set(psutil.Process().children())
+
+    with socket.socket(type=socket.SOCK_DGRAM) as silent:
+        silent.bind(("127.0.0.1", 0))
+        with pytest.raises(LabError, match="no node answers"):
+            TorrentClient(silent.getsockname())
+
+    assert set(psutil.Process().children()) <= before
+
+
+@on_linux
+@pytest.mark.parametrize("forks", [False, True])
+def test_process_ends_when_its_parent_is_killed(cluster, forks):
+    arguments = map(str, (*cluster.addresses[0], forks))
+    command = [sys.executable, "-W", "ignore", "-c", BLOCKED_PARENT, *arguments]
+    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
+    with subprocess.Popen(command, **pipes) as parent:
+        child = psutil.Process(int(parent.stdout.readline()))
+
+        parent.kill()
+
+        until(lambda: gone([child]), 10.0)
