@@ -51,7 +51,7 @@ class Name(str):
 
 
 def read_result(annotation, result, outcome="ok"):
-    def get(self, price: Decimal | None, *roles: Role): ...
+    def get(self, price: "Decimal | None", *roles: "Role"): ...
 
     get.__annotations__["return"] = annotation
     args = (None, Role.LEADER, Role.LEADER)
