@@ -14,7 +14,7 @@ from typing import Any
 from benchmarks.report import figure, run_benchmark, table
 
 SUPPORT_MODULES = {"dht_systems", "echo", "loopback", "report", "synthetic"}
-SUPPORT_MODULES |= {"trees", "waits"}
+SUPPORT_MODULES |= {"libtorrent_peers", "trees", "waits"}
 NEED_ARGUMENTS = {"torrent_clients"}
 """Benchmarks that compare with another environment."""
 

@@ -6,12 +6,12 @@ checked. Our nodes run in two processes or in ``virtual`` time, with 16 gets in 
 or one in a ``loop``.
 
 ``watched`` has a live view, whose messages this process reads in place of a browser.
-``captured`` leaves out the time to start and end the capture.
+``captured`` leaves out the time to start and end the capture. libtorrent runs in a
+child of its row's process, which gets a whole slice at once; its memory includes both.
 """
 
 import argparse
 import json
-import os
 import random
 import subprocess
 import sys
@@ -145,8 +145,6 @@ def serve(system: str, nodes: int) -> None:
         with dht.cluster.capture() if system == "captured" else nullcontext():
             measured = measure(dht, work, stored, in_flight)
         line(measured)
-    if system == "libtorrent":
-        os._exit(0)  # it takes seconds to shut down
 
 
 def read_result(child: subprocess.Popen[str]) -> Any:

@@ -3,8 +3,8 @@
 Rounds are interleaved (every system once, then every system again) and medians are
 reported, because rates vary by 40 % from round to round. Datagrams are those that the
 kernel counts as sent during the gets, maintenance included, each counted once. Memory
-is the growth of the process from after its imports until all nodes are up, so it is
-meaningless for ``ours_in_two``, whose nodes run in two other processes.
+is the growth of the process and its children from after their imports until all nodes
+are up, so it is meaningless for ``ours_in_two``, which starts two processes meanwhile.
 """
 
 import argparse
@@ -21,7 +21,7 @@ from typing import Any
 import psutil
 
 from benchmarks.dht_systems import PACKAGES, SYSTEMS, Answer
-from benchmarks.loopback import datagrams_sent, enter_own_loopback, resident_mb
+from benchmarks.loopback import datagrams_sent, enter_own_loopback
 from benchmarks.report import at_most, line, run_benchmark, table
 
 VALUES, SERIAL_GETS, PARALLEL_GETS, IN_FLIGHT = 64, 200, 2000, 16
@@ -44,14 +44,20 @@ def processor_s() -> float:
     return sum(sum(one.cpu_times()[:2]) for one in (me, *me.children()))
 
 
+def memory_mb() -> float:
+    """Return the resident memory of this process and its children."""
+    me = psutil.Process()
+    return sum(process.memory_info().rss for process in (me, *me.children())) / 1e6
+
+
 def measure(system: str, nodes: int, seed: int) -> dict[str, Any]:
     """Run one system once, in this process; return its numbers."""
     own = enter_own_loopback()
     rng = random.Random(f"{seed}/dht_compare")
     dht = SYSTEMS[system]()
-    before_mb, began = resident_mb(), time.perf_counter()
+    before_mb, began = memory_mb(), time.perf_counter()
     dht.up(nodes)
-    up_s, grown_mb = time.perf_counter() - began, resident_mb() - before_mb
+    up_s, grown_mb = time.perf_counter() - began, memory_mb() - before_mb
     values = [rng.randbytes(64) for _ in range(VALUES)]
     keys = [dht.put(rng.randrange(nodes), value) for value in values]
     right, sent = 0, datagrams_sent()
@@ -123,13 +129,31 @@ def compare(systems: list[str], nodes: int, rounds: int) -> dict[str, dict[str, 
     }
 
 
+def why_missing(system: str) -> str | None:
+    """Return why a system cannot run here, or None if it can."""
+    if system == "libtorrent":
+        # Imported here, to keep p2pkit out of the other systems' processes.
+        from p2pkit.core import LabError
+        from tests.support.libtorrent_process import find_libtorrent
+
+        try:
+            find_libtorrent()
+        except LabError as error:
+            return str(error)
+    elif find_spec(PACKAGES.get(system, system)) is None:
+        return f"{system} is not installed: pip install -e '.[bench]'"
+    return None
+
+
 def installed_systems(systems: list[str]) -> list[str]:
     """Return the systems that are installed, and report those that are skipped."""
-    missing = [name for name in systems if find_spec(PACKAGES.get(name, name)) is None]
-    for name in missing:
-        reason = f"{name} is not installed: pip install -e '.[bench]'"
-        line({"bench": "dht_compare", "system": name, "left_out": reason})
-    return [name for name in systems if name not in missing]
+    installed = []
+    for system in systems:
+        if reason := why_missing(system):
+            line({"bench": "dht_compare", "system": system, "left_out": reason})
+        else:
+            installed.append(system)
+    return installed
 
 
 def show(medians: dict[str, dict[str, float]], nodes: int) -> None:

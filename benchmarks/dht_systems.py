@@ -13,14 +13,16 @@ import os
 import queue
 import time
 from collections import deque
-from collections.abc import Callable, Coroutine, Sequence
+from collections.abc import Coroutine, Sequence
 from multiprocessing.connection import Connection
+from pathlib import Path
 from typing import Any
 
 from benchmarks.loopback import datagrams_sent
 
 K = 8
 LIMIT_S = 30.0
+LIBTORRENT_SCRIPT = Path(__file__).with_name("libtorrent_peers.py")
 Get = tuple[int, Any]
 """A get request: the requesting node and the key."""
 Answer = tuple[int, float, bytes | None]
@@ -210,97 +212,27 @@ class KademliaPackage(AsyncioDht):
 
 
 class Libtorrent:
-    """libtorrent sessions, with the per-address limits disabled."""
+    """libtorrent's sessions in a child process, which also runs the loop of gets."""
 
     def __init__(self) -> None:
-        import libtorrent
+        from tests.support.libtorrent_process import LibtorrentProcess, find_libtorrent
 
-        self.lt = libtorrent
-        self.waiting: dict[tuple[int, str], list[Callable[[Any], None]]] = {}
-        self.woken: queue.SimpleQueue[int] = queue.SimpleQueue()
-        self.nodes: list[Any] = []
+        self.process = LibtorrentProcess(
+            find_libtorrent(), LIBTORRENT_SCRIPT, "Dht", timeout_s=10 * LIMIT_S
+        )
 
     def up(self, nodes: int) -> None:
         """Start `nodes` sessions on 127.0.0.1 and wait for stable routing tables."""
-        for i in range(nodes):
-            session = self.lt.session(self._settings(i))
-            session.set_alert_notify(lambda i=i: self.woken.put(i))
-            self.nodes.append(session)
-        for i, session in enumerate(self.nodes):
-            for other in {0, (i * 7 + 1) % nodes, (i * 13 + 3) % nodes} - {i}:
-                session.add_dht_node(("127.0.0.1", 21000 + other))
-        self._wait_for_tables()
-
-    def _settings(self, i: int) -> dict[str, Any]:
-        return {
-            "listen_interfaces": f"127.0.0.1:{21000 + i}",
-            "dht_bootstrap_nodes": "127.0.0.1:21000" if i else "",
-            "enable_lsd": False,
-            "enable_upnp": False,
-            "enable_natpmp": False,
-            "dht_restrict_routing_ips": False,
-            "dht_restrict_search_ips": False,
-            "dht_block_ratelimit": 1_000_000,
-            "dht_upload_rate_limit": 100_000_000,
-            "alert_mask": int(self.lt.alert.category_t.dht_notification),
-        }
-
-    def _wait_for_tables(self) -> None:
-        sizes, last, quiet_since = {}, -1, time.monotonic()
-        limit = time.monotonic() + LIMIT_S
-        while time.monotonic() < min(limit, quiet_since + 6):
-            for session in self.nodes:
-                session.post_dht_stats()
-            time.sleep(1)
-            for i, session in enumerate(self.nodes):
-                for alert in session.pop_alerts():
-                    if isinstance(alert, self.lt.dht_stats_alert):
-                        table = alert.routing_table
-                        sizes[i] = sum(bucket["num_nodes"] for bucket in table)
-            if sum(sizes.values()) > last * 1.02:
-                last, quiet_since = sum(sizes.values()), time.monotonic()
+        self.process.call("up", nodes)
 
     def put(self, node: int, value: bytes) -> Any:
         """Store `value` from `node`; return its key."""
-        done: queue.SimpleQueue[Any] = queue.SimpleQueue()
-        key = self.nodes[node].dht_put_immutable_item(value)
-        self.waiting[node, f"put {key}"] = [done.put]
-        while done.empty():
-            self._handle_alerts(self.woken.get(timeout=LIMIT_S))
-        return key
-
-    def _begin(self, node: int, key: Any, done: Callable[[Any], None]) -> None:
-        waiting = self.waiting.setdefault((node, f"get {key}"), [])
-        waiting.append(done)
-        if len(waiting) == 1:
-            self.nodes[node].dht_get_immutable_item(key)
+        return self.process.call("put", node, value)
 
     def gets(self, work: Sequence[Get], in_flight: int) -> list[Answer]:
         """Do every get of `work`, `in_flight` at a time."""
-        answers: list[Answer] = []
-        for number, (node, key) in enumerate(work):
-            while number - len(answers) >= in_flight:
-                self._handle_alerts(self.woken.get(timeout=LIMIT_S))
-            began = time.perf_counter()
-            self._begin(
-                node,
-                key,
-                lambda value, number=number, began=began: answers.append(
-                    (number, time.perf_counter() - began, value)
-                ),
-            )
-        while len(answers) < len(work):
-            self._handle_alerts(self.woken.get(timeout=LIMIT_S))
+        answers: list[Answer] = self.process.call("gets", work, in_flight)
         return answers
-
-    def _handle_alerts(self, node: int) -> None:
-        for alert in self.nodes[node].pop_alerts():
-            if isinstance(alert, self.lt.dht_immutable_item_alert):
-                for done in self.waiting.pop((node, f"get {alert.target}"), []):
-                    done(alert.item)
-            elif isinstance(alert, self.lt.dht_put_alert):
-                for done in self.waiting.pop((node, f"put {alert.target}"), []):
-                    done(None)
 
 
 class OpenDht:

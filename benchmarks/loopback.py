@@ -6,7 +6,6 @@ benchmark's traffic, and no client can reach the Internet.
 
 import ctypes
 import fcntl
-import os
 import socket
 import struct
 from pathlib import Path
@@ -46,9 +45,3 @@ def datagrams_sent() -> int:
         if line.startswith("Udp:")
     ]
     return int(rows[1][rows[0].index("OutDatagrams")])
-
-
-def resident_mb() -> float:
-    """Return the resident memory of this process in megabytes (10**6 bytes)."""
-    pages = int(Path("/proc/self/statm").read_text().split()[1])
-    return pages * os.sysconf("SC_PAGE_SIZE") / 1e6

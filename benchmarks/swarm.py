@@ -3,15 +3,16 @@
 First, many leechers download a file over bandwidth-limited links, and their time is
 compared with the lower bound. Then one seeder sends to one leecher at loopback speed;
 rounds alternate, so both systems see the same load. Each peer is a separate process and
-verifies every hash. Only the ratios are meaningful.
+verifies every hash. A leecher times itself, from after its imports until it has shut
+down. Only the ratios are meaningful.
 
 Run it with ``python -m benchmarks.swarm [--leechers N] [--megabytes N] [--rounds N]``.
 """
 
 import argparse
 import asyncio
+import json
 import os
-import signal
 import statistics
 import subprocess
 import sys
@@ -23,10 +24,11 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from benchmarks.dht_systems import LIBTORRENT_SCRIPT
 from benchmarks.report import line, run_benchmark, timing
 from p2pkit import Cluster
 from p2pkit.cli.node import run_loop
-from p2pkit.core import Address, Operation, parse_address
+from p2pkit.core import Address, Operation, format_address, parse_address
 from p2pkit.faults import Bandwidth, Link
 from p2pkit.net import Network
 from p2pkit.net.node import address_of, stream_socket
@@ -38,6 +40,7 @@ from p2pkit.systems.bittorrent.service.torrents import (
     describe_path,
     open_store,
 )
+from tests.support.libtorrent_process import LibtorrentProcess, find_libtorrent
 
 SEEDER = "127.0.0.2"
 LIMIT_S = 600.0
@@ -49,6 +52,9 @@ saturate two processors."""
 SHARED_BYTES = 8_000_000
 """Size of the shared file. Ramp-up and distributing the last pieces take about 15 s,
 which would be a larger part of the total with a file half this size."""
+
+Times = tuple[float, float]
+"""The wall and CPU seconds of a leecher."""
 
 
 class Downloader(BitTorrent):
@@ -91,7 +97,7 @@ def share(leechers: int) -> None:
 
 
 def run_p2pkit(metainfo: Metainfo, at: Path, there: Address, *, seeds: bool) -> None:
-    """Run one p2pkit peer: seed and print "ready", or download until complete."""
+    """Run one p2pkit peer: seed and print "ready", or download and print its times."""
 
     async def run() -> None:
         async with Network(seed=7 + seeds) as network:
@@ -106,66 +112,58 @@ def run_p2pkit(metainfo: Metainfo, at: Path, there: Address, *, seeds: bool) -> 
             with open_store(metainfo, at) as store:
                 await network.run(peer.take_part(metainfo, store), LIMIT_S)
 
+    began_s, began_cpu_s = time.perf_counter(), time.process_time()
     run_loop(run)
+    took_s, cpu_s = time.perf_counter() - began_s, time.process_time() - began_cpu_s
+    print(json.dumps([took_s, cpu_s]))
 
 
-def libtorrent_peer(
-    metainfo: Metainfo, at: Path, listen: Address, *, seeds: bool
-) -> tuple[Any, Any]:
-    """Return a libtorrent session, which runs while referenced, and its torrent."""
-    import libtorrent as lt
-
-    host, port = listen
-    off = ("dht", "lsd", "upnp", "natpmp", "outgoing_utp", "incoming_utp")
-    session = lt.session(
-        {
-            "listen_interfaces": f"{host}:{port}",
-            "dht_bootstrap_nodes": "",
-            **{f"enable_{one}": False for one in off},
-        }
-    )
-    wanted = lt.add_torrent_params()
-    wanted.ti = lt.torrent_info(lt.bdecode(metainfo.torrent()))
-    wanted.save_path = str(at)
-    if seeds:
-        wanted.flags |= lt.torrent_flags.seed_mode  # skip the initial hash check
-    return session, session.add_torrent(wanted)
-
-
-def libtorrent(metainfo: Metainfo, at: Path, there: Address, *, seeds: bool) -> None:
-    """Run one peer of libtorrent, as `run_p2pkit`."""
-    listen = there if seeds else ("127.0.0.1", 0)
-    _session, handle = libtorrent_peer(metainfo, at, listen, seeds=seeds)
-    if seeds:
-        print("ready", flush=True)
-        signal.pause()
-    handle.connect_peer(there)
-    while not handle.status().is_seeding:
-        time.sleep(0.01)
-
-
-PEERS: dict[str, Callable[..., None]] = {"ours": run_p2pkit, "libtorrent": libtorrent}
-
-
-def transfer(system: str, path: Path, metainfo: Metainfo) -> tuple[float, float]:
-    """Transfer a file between two peers; return wall and CPU seconds."""
-    with stream_socket((SEEDER, 0)) as sock:
-        host, port = address_of(sock)
-    command = [sys.executable, "-m", "benchmarks.swarm", "--peer", system]
-    command += ["--torrent", f"{path}.torrent", "--there", f"{host}:{port}"]
-    with TemporaryDirectory(dir=path.parent) as into:
-        seeding = [*command, "--into", str(path.parent), "--seeds"]
-        with subprocess.Popen(seeding, stdout=subprocess.PIPE) as seeder:
+def transfer_with_p2pkit(path: Path, into: str, there: Address) -> Times:
+    """Send a file from one of our peers to another."""
+    command = [sys.executable, "-m", "benchmarks.swarm"]
+    command += ["--torrent", f"{path}.torrent", "--there", format_address(there)]
+    seeding = [*command, "--into", str(path.parent), "--seeds"]
+    with subprocess.Popen(seeding, stdout=subprocess.PIPE) as seeder:
+        try:
             assert seeder.stdout is not None
             assert seeder.stdout.readline() == b"ready\n"
-            began, cpu = time.perf_counter(), os.times()
-            subprocess.run([*command, "--into", into], check=True)
-            took_s, after = time.perf_counter() - began, os.times()
+            output = subprocess.check_output([*command, "--into", into])
+        finally:
             seeder.kill()
+    took_s, cpu_s = json.loads(output)
+    return took_s, cpu_s
+
+
+def libtorrent_peer() -> LibtorrentProcess:
+    """Start a process for one peer of libtorrent."""
+    python = find_libtorrent()
+    return LibtorrentProcess(python, LIBTORRENT_SCRIPT, "Peer", timeout_s=LIMIT_S)
+
+
+def transfer_with_libtorrent(path: Path, into: str, there: Address) -> Times:
+    """Send a file from one peer of libtorrent to another."""
+    torrent = f"{path}.torrent"
+    with libtorrent_peer() as seeder, libtorrent_peer() as leecher:
+        seeder.call("seed", torrent, str(path.parent), format_address(there))
+        took_s, cpu_s = leecher.call("download", torrent, into, there)
+    return took_s, cpu_s
+
+
+PEERS: dict[str, Callable[[Path, str, Address], Times]] = {
+    "ours": transfer_with_p2pkit,
+    "libtorrent": transfer_with_libtorrent,
+}
+
+
+def transfer(system: str, path: Path, metainfo: Metainfo) -> Times:
+    """Transfer a file between two peers, and check its size."""
+    with stream_socket((SEEDER, 0)) as sock:
+        there = address_of(sock)
+    with TemporaryDirectory(dir=path.parent) as into:
+        times = PEERS[system](path, into, there)
         got = next(Path(into).iterdir())
         assert got.stat().st_size == metainfo.length
-    used = after.children_user + after.children_system
-    return took_s, used - cpu.children_user - cpu.children_system
+    return times
 
 
 def random_torrent(path: Path, megabytes: int, tracker: str = "") -> Metainfo:
@@ -197,22 +195,23 @@ def compare(megabytes: int, rounds: int) -> None:
 
 
 def main() -> None:
-    """Run the comparison, or run as one of its peer processes."""
+    """Run the comparison, or run as one of our peer processes."""
     parser = argparse.ArgumentParser(prog="benchmarks.swarm", description=__doc__)
     parser.add_argument("--leechers", type=int, default=32)
     parser.add_argument("--megabytes", type=int, default=1000)
     parser.add_argument("--rounds", type=int, default=3)
-    for name in ("--peer", "--torrent", "--there", "--into"):
+    for name in ("--torrent", "--there", "--into"):
         parser.add_argument(name, help=argparse.SUPPRESS)
     parser.add_argument("--seeds", action="store_true", help=argparse.SUPPRESS)
     given: Any = parser.parse_args()
-    if given.peer is None:
+    if given.torrent is None:
+        find_libtorrent()  # fail before the swarm, which takes minutes
         share(given.leechers)
         compare(given.megabytes, given.rounds)
         return
     metainfo = Metainfo.read(Path(given.torrent).read_bytes())
     there = parse_address(given.there)
-    PEERS[given.peer](metainfo, Path(given.into), there, seeds=given.seeds)
+    run_p2pkit(metainfo, Path(given.into), there, seeds=given.seeds)
 
 
 if __name__ == "__main__":

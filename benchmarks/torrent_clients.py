@@ -19,7 +19,6 @@ from tempfile import TemporaryDirectory
 
 from benchmarks.report import line, run_benchmark, timing
 from benchmarks.swarm import SEEDER, libtorrent_peer, random_torrent
-from p2pkit.systems.bittorrent.protocol import Metainfo
 
 KIT = [sys.executable, "-m", "p2pkit"]
 
@@ -42,12 +41,11 @@ asyncio.run(torrentix.torrent.Torrent(sys.argv[1]).start())
 }
 
 
-def rate(command: list[str], path: Path, metainfo: Metainfo, limit_s: float) -> float:
+def rate(command: list[str], path: Path, limit_s: float) -> float:
     """Return a client's download rate from a fresh seeder, in MB/s."""
-    _session, seeder = libtorrent_peer(metainfo, path.parent, (SEEDER, 0), seeds=True)
-    while not seeder.status().current_tracker:
-        time.sleep(0.01)
-    with TemporaryDirectory(dir=path.parent) as into:
+    with libtorrent_peer() as seeder, TemporaryDirectory(dir=path.parent) as into:
+        seeder.call("seed", f"{path}.torrent", str(path.parent), f"{SEEDER}:0")
+        seeder.call("wait_for_tracker")
         began = time.perf_counter()
         with suppress(subprocess.TimeoutExpired):
             subprocess.run(
@@ -58,7 +56,7 @@ def rate(command: list[str], path: Path, metainfo: Metainfo, limit_s: float) -> 
                 capture_output=True,
             )
         took_s = time.perf_counter() - began
-    return float(seeder.status().total_payload_upload / 1e6 / took_s)
+        return float(seeder.call("uploaded_bytes") / 1e6 / took_s)
 
 
 def main() -> None:
@@ -80,9 +78,9 @@ def main() -> None:
             assert tracker.stdout is not None
             url = f"udp://{json.loads(tracker.stdout.readline())['listen']}/announce"
             path = Path(folder) / "content"
-            metainfo = random_torrent(path, given.megabytes, url)
+            random_torrent(path, given.megabytes, url)
             rates = {
-                name: rate(command, path, metainfo, given.seconds)
+                name: rate(command, path, given.seconds)
                 for name, command in commands.items()
             }
         finally:
