@@ -1,9 +1,9 @@
 """Seeds per second on plain asyncio programs, here and in other simulation testers.
 
 Run as ``python -m benchmarks.asyncio_seeds``; prints JSON lines. `seedloop`, `simloom`
-and `simloop` need Python 3.12, and are skipped if they are not installed. seedloop
-has no asyncio sockets, so it runs only the program without a network. The testers take
-turns, and the result is the median CPU time of a round.
+and `simloop` are skipped if they are not installed. seedloop has no asyncio sockets, so
+it runs only the program without a network. The testers take turns, and the result is
+the median CPU time of a round.
 """
 
 import asyncio

@@ -1,9 +1,9 @@
 """Seeds per second and shrinking quality, compared with other simulation testers.
 
 Run as ``python -m benchmarks.seeds``; prints JSON lines. `seedloop`, `simloom` and
-`simloop` need Python 3.12, and are skipped if they are not installed. All run the same
-register class through the same calls and crashes, on their own simulated network, and
-check the same history. They alternate, to even out other load on the machine.
+`simloop` are skipped if they are not installed. All run the same register class through
+the same calls and crashes, on their own simulated network, and check the same history.
+They alternate, to even out other load on the machine.
 """
 
 import asyncio
