@@ -2,9 +2,10 @@
 
 The others do not seed, so each downloads the file from libtorrent, which it finds by
 our tracker. A rate is what the seeder has sent when the client ends, or its time is up.
-They pin old libraries, and need a separate environment::
+They pin old libraries, and need a separate environment on Python 3.11::
 
-    python -m venv rivals && rivals/bin/pip install aiotorrent PyBitTorrent torrentix
+    python3.11 -m venv rivals
+    rivals/bin/pip install aiotorrent PyBitTorrent torrentix
     python -m benchmarks.torrent_clients rivals/bin/python
 """
 
