@@ -16,8 +16,6 @@ import sys
 import threading
 from typing import Any
 
-import libtorrent
-
 LOOPBACK_SETTINGS = {
     "listen_interfaces": "127.0.0.1:0",
     "enable_lsd": False,
@@ -113,6 +111,8 @@ def _item(alert: Any) -> Any:
 
 
 if __name__ == "__main__":
+    import libtorrent  # only here, so that every module of p2pkit can be imported
+
     # Ctrl-C and Jupyter's interrupt reach the whole process group.
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     parent = os.getppid()

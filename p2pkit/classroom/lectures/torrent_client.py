@@ -7,6 +7,7 @@ libtorrent has no build after Python 3.13, so it runs in a process of its own.
 
 import ast
 import os
+import shutil
 import subprocess
 import sys
 import threading
@@ -26,15 +27,31 @@ SCRIPT = Path(__file__).with_name("libtorrent_process.py")
 PYTHON_VARIABLE = "P2PKIT_LIBTORRENT_PYTHON"
 
 
-def _environment() -> Path:
-    return Path.home() / ".p2pkit" / "libtorrent"
+def _own_python() -> Path:
+    program = "Scripts/python.exe" if sys.platform == "win32" else "bin/python"
+    return Path.home() / ".p2pkit" / "libtorrent" / program
+
+
+def _why_no_libtorrent(python: str | Path) -> str:
+    command = [str(python), "-E", "-c", "import libtorrent"]
+    try:
+        run = subprocess.run(command, input=b"", capture_output=True, timeout=TIMEOUT_S)
+    except (OSError, subprocess.TimeoutExpired) as error:
+        return str(error)
+    if run.returncode == 0:
+        return ""
+    lines = run.stderr.decode(errors="replace").strip().splitlines()
+    return lines[-1] if lines else f"exit status {run.returncode}"
 
 
 def set_up_libtorrent() -> None:
     """Create the environment that the header of `SCRIPT` declares; this downloads."""
     uv = load("uv", "clients").find_uv_bin()
+    environment = _own_python().parents[1]
+    if environment.exists() and _why_no_libtorrent(_own_python()):
+        shutil.rmtree(environment)  # uv refuses one whose Python was uninstalled
     command = [uv, "sync", "--script", str(SCRIPT), "--active", "--no-build"]
-    variables = os.environ | {"VIRTUAL_ENV": str(_environment())}
+    variables = os.environ | {"VIRTUAL_ENV": str(environment)}
     if subprocess.run(command, env=variables, check=False).returncode:
         reason = (
             "uv could not install libtorrent, for the reason above. It needs the "
@@ -46,27 +63,18 @@ def set_up_libtorrent() -> None:
 
 def libtorrent_python() -> str:
     """Return the path of a Python that has libtorrent, or raise `LabError`; offline."""
-    program = "Scripts/python.exe" if sys.platform == "win32" else "bin/python"
     chosen = os.environ.get(PYTHON_VARIABLE)
-    python = chosen or str(_environment() / program)
+    python = chosen or str(_own_python())
     advice = f"To set it up, run: {_quoted(sys.executable)} -m p2pkit setup-libtorrent"
     if chosen:
         advice = f"Set {PYTHON_VARIABLE} to a Python that has it, or unset that."
     elif not os.path.exists(python):
         reason = f"libtorrent is not installed. {advice}"
         raise LabError(reason)
-    command = [python, "-E", "-c", "import libtorrent"]
-    try:
-        run = subprocess.run(command, input=b"", capture_output=True, timeout=TIMEOUT_S)
-    except (OSError, subprocess.TimeoutExpired) as error:
-        why = str(error)
-    else:
-        if run.returncode == 0:
-            return python
-        lines = run.stderr.decode(errors="replace").splitlines()
-        why = lines[-1] if lines else f"exit status {run.returncode}"
-    reason = f"libtorrent does not load in {python} ({why}). {advice}"
-    raise LabError(reason)
+    if why := _why_no_libtorrent(python):
+        reason = f"libtorrent does not load in {python} ({why}). {advice}"
+        raise LabError(reason)
+    return python
 
 
 class TorrentClient(Closing):

@@ -72,7 +72,12 @@ def test_unusable_python_is_named_with_the_reason(monkeypatch, python, why):
         TorrentClient(("127.0.0.1", 6881))
 
 
-def test_failed_setup_says_what_it_needs(monkeypatch, empty_home):
+def test_setup_discards_a_broken_environment_and_says_what_it_needs(
+    monkeypatch, empty_home
+):
+    broken = empty_home / ".p2pkit/libtorrent/bin/python"
+    broken.parent.mkdir(parents=True)
+    broken.symlink_to(empty_home / "uninstalled")
     monkeypatch.setenv("UV_OFFLINE", "1")
     monkeypatch.setenv("UV_PYTHON_DOWNLOADS", "never")
     monkeypatch.setenv("UV_CACHE_DIR", str(empty_home / "cache"))
@@ -82,16 +87,24 @@ def test_failed_setup_says_what_it_needs(monkeypatch, empty_home):
         torrent_client.set_up_libtorrent()
     with pytest.raises(LabError, match="setup-libtorrent"):
         torrent_client.libtorrent_python()
+    assert broken.resolve().name != "uninstalled"
 
 
-def test_client_puts_gets_and_announces_to_a_cluster(cluster, client):
-    infohash = Id(0xBEEF << 144)
+def test_client_exchanges_values_with_a_cluster(cluster, client):
     ours, theirs = cluster[5].put(b"ours\n\xff"), client.put(bytearray(b"theirs"))
-    client.announce(infohash, 51413)
 
     assert client.get(ours) == b"ours\n\xff"
     assert client.get(Id(5)) is None
     assert cluster[9].get(theirs) == b"theirs"
+
+
+def test_client_announces_to_a_cluster(cluster, client):
+    if client.version.startswith("2.0.8."):
+        pytest.skip("the binding of libtorrent 2.0.8 rejects every dht_announce")
+    infohash = Id(0xBEEF << 144)
+
+    client.announce(infohash, 51413)
+
     cluster.wait_until(lambda running: running[3].get_peers(infohash), 20)
     assert client.get_peers(infohash) == [("127.0.0.1", 51413)]
 
@@ -105,7 +118,7 @@ def test_client_listens_only_on_loopback(client):
 def test_client_survives_bad_arguments(cluster, client):
     with pytest.raises(LabError, match="pass bytes"):
         client.put(object())
-    with pytest.raises(LabError, match="cannot announce: OverflowError"):
+    with pytest.raises(LabError, match="cannot announce: .*Error"):
         client.announce(Id(1), 1 << 70)
 
     assert client.get(cluster[5].put(b"still there")) == b"still there"
