@@ -118,7 +118,7 @@ def test_client_listens_only_on_loopback(client):
 def test_client_survives_bad_arguments(cluster, client):
     with pytest.raises(LabError, match="pass bytes"):
         client.put(object())
-    with pytest.raises(LabError, match="cannot announce: .*Error"):
+    with pytest.raises(LabError, match=r"cannot announce: .*Error"):
         client.announce(Id(1), 1 << 70)
 
     assert client.get(cluster[5].put(b"still there")) == b"still there"
