@@ -12,6 +12,7 @@ live view). ``view``, ``print`` and ``error`` (`text`, `line`, and whether that 
 import ast
 import io
 import json
+import linecache
 import random
 import sys
 import time
@@ -152,6 +153,7 @@ class Engine:
         random.seed(seed)  # for code that does not use its node's generator
         is_edited = source != choice.source
         self._post("status", text="Running the scenario")
+        linecache.cache.pop(visitor.FILE, None)  # no error is in an earlier edit
         kind = visitor.load_class(source) if is_edited else choice.kind
         if scenario is None or scenario == choice.scenario:
             scenario = scenario_of(

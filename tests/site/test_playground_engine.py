@@ -163,6 +163,7 @@ def test_an_edit_shows_although_it_only_acts_late_in_a_long_wait(page):
 @pytest.mark.parametrize("code", ["1 +", "cluster[0].gret()", "cluster.kill(99)", "x"])
 def test_an_error_in_the_scenario_names_its_line(code):
     scenario = CHOICES["empty"].scenario + code
+    engine.replies("empty", EMPTY + "# an earlier edit", 7)
 
     [error] = of(engine.replies("empty", EMPTY, 7, scenario), "error")
 
