@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from p2pkit._addons import PROBES
 from p2pkit.cli.guard import loaded, say
-from p2pkit.core.libraries import _quoted, install_line, installer
+from p2pkit.core.libraries import install_line, installer, python_command
 
 STATE_LABELS = {"ok": "[green]yes", "limited": "[yellow]limited", "missing": "[red]no"}
 
@@ -140,7 +140,7 @@ def tshark() -> ProbeResult:
 def package(name: str, extra: str, purpose: str) -> ProbeResult:
     """Check whether an optional package is installed; if not, name its extra."""
     if find_spec(name) is None:
-        if extra == "fast":  # pip skips these silently on some platforms
+        if extra == "fast":  # pip skips it silently on some platforms
             purpose += " (optional; not built for every platform and Python)"
         return "missing", "not installed", f"For {purpose}: {install_line(extra)}"
     try:
@@ -198,7 +198,7 @@ def _print_table(findings: list[Finding]) -> None:
     for column in ("what", "works", "found", "what to do"):
         table.add_column(column, overflow="fold")
     commands = {}
-    own = f"{_quoted(sys.executable)} -m p2pkit"
+    own = f"{python_command()} -m p2pkit"
     for finding in findings:
         # A table would wrap or cut a command, so that it could not be copied.
         prefix = own if own in finding.advice else installer()

@@ -25,6 +25,11 @@ def _quoted(argument: str) -> str:
     return shlex.quote(argument)
 
 
+def python_command() -> str:
+    """Return the running Python, as it is typed in a terminal."""
+    return _quoted(sys.executable or "python")
+
+
 def installer() -> str:
     """Return the start of a command that installs packages for the running Python.
 
@@ -33,7 +38,7 @@ def installer() -> str:
     """
     from shutil import which  # slow to import, and rarely needed
 
-    python = _quoted(sys.executable or "python")
+    python = python_command()
     if find_spec("pip") is not None:
         return f"{python} -m pip install"
     if which("uv"):

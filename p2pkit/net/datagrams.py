@@ -78,7 +78,7 @@ class DatagramNode(NetNode):
     )  # fmt: skip
 
     def __init__(
-        self, network: Network, name: str, me: Contact, sock: socket.socket,
+        self, network: "Network", name: str, me: Contact, sock: socket.socket,
         codec: Codec,
     ) -> None:  # fmt: skip
         super().__init__(network, name, me, sock)

@@ -33,7 +33,7 @@ class NetNode(Node):
     _crashes_on = BaseException  # such as `pytest.fail`, which asyncio would only log
 
     def __init__(
-        self, network: Network, name: str, me: Contact, sock: socket.socket
+        self, network: "Network", name: str, me: Contact, sock: socket.socket
     ) -> None:
         super().__init__(network, name, me)
         self.network = network

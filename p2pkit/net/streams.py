@@ -56,7 +56,7 @@ class StreamNode(NetNode):
     )  # fmt: skip
 
     def __init__(
-        self, network: Network, name: str, me: Contact, sock: socket.socket, kind: Any
+        self, network: "Network", name: str, me: Contact, sock: socket.socket, kind: Any
     ) -> None:
         super().__init__(network, name, me, sock)
         self._codec: Codec = kind.codec

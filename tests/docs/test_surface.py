@@ -1,11 +1,16 @@
 """The names that the manual teaches keep working, with the ways to call them."""
 
+import inspect
+import pkgutil
 from collections.abc import Iterator
+from contextlib import suppress
 from enum import EnumType
+from importlib import import_module
 from inspect import Parameter, Signature
 
 import pytest
 
+import p2pkit
 from tests.docs import surface
 from tests.docs.surface import (
     COMMAND,
@@ -76,6 +81,29 @@ def test_every_public_name_exists() -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.slow
+def test_jupyter_can_show_the_signature_of_every_exported_name() -> None:
+    """`inspect.signature` evaluates annotations, unless they are quoted."""
+    packages = pkgutil.walk_packages(p2pkit.__path__, "p2pkit.")
+    modules = [import_module(found.name) for found in packages if found.ispkg]
+    exported = [
+        getattr(module, name)
+        for module in modules
+        for name in getattr(module, "__all__", ())
+    ]
+    methods = [
+        method
+        for kind in filter(inspect.isclass, exported)
+        for name, method in inspect.getmembers(kind, inspect.isfunction)
+        if not name.startswith("_")
+    ]
+
+    assert p2pkit.Cluster in exported
+    for function in filter(callable, exported + methods):
+        with suppress(ValueError):  # a built-in class has none
+            inspect.signature(function)
+
+
 def test_every_public_signature_is_backward_compatible() -> None:
     found = {
         (name, promise): incompatible_calls(parse_signature(promise), today)

@@ -32,6 +32,7 @@ SHARED_HOST_SETTINGS = {"dht_block_ratelimit": 32 * 5}
 
 PARENT_CHECK_MS = 500
 NO_ANSWER = 'no node answers there. Is the cluster running, without network="private"?'
+NOT_STORED = "no node has stored it. It needs a running cluster, and under 1,000 bytes"
 
 
 class DhtSession:
@@ -88,7 +89,7 @@ class DhtSession:
                 error = "" if alert.values["dht.dht_messages_in"] else NO_ANSWER
                 self._reply((libtorrent.__version__, self.session.listen_port()), error)
             case "dht_put_alert", ("put", key) if alert.target == key:
-                self._reply(key.to_bytes())
+                self._reply(key.to_bytes(), "" if alert.num_success else NOT_STORED)
             case "dht_immutable_item_alert", ("get", key) if alert.target == key:
                 self._reply(_item(alert))
             case "dht_get_peers_reply_alert", ("get_peers", key):

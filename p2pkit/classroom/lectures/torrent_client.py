@@ -18,7 +18,7 @@ from typing import IO, Any
 
 from p2pkit.core import Address, Id, LabError, format_address
 from p2pkit.core.errors import Closing
-from p2pkit.core.libraries import _quoted, load
+from p2pkit.core.libraries import load, python_command
 
 TIMEOUT_S = 20.0
 """Timeout for any operation of the client."""
@@ -52,6 +52,7 @@ def set_up_libtorrent() -> None:
         shutil.rmtree(environment)  # uv refuses one whose Python was uninstalled
     command = [uv, "sync", "--script", str(SCRIPT), "--active", "--no-build"]
     variables = os.environ | {"VIRTUAL_ENV": str(environment)}
+    variables.pop("UV_PYTHON", None)  # it would override the script's own range
     if subprocess.run(command, env=variables, check=False).returncode:
         reason = (
             "uv could not install libtorrent, for the reason above. It needs the "
@@ -65,7 +66,7 @@ def libtorrent_python() -> str:
     """Return the path of a Python that has libtorrent, or raise `LabError`; offline."""
     chosen = os.environ.get(PYTHON_VARIABLE)
     python = chosen or str(_own_python())
-    advice = f"To set it up, run: {_quoted(sys.executable)} -m p2pkit setup-libtorrent"
+    advice = f"To set it up, run: {python_command()} -m p2pkit setup-libtorrent"
     if chosen:
         advice = f"Set {PYTHON_VARIABLE} to a Python that has it, or unset that."
     elif not os.path.exists(python):
@@ -98,7 +99,7 @@ class TorrentClient(Closing):
         try:
             python = libtorrent_python()
         except LabError as error:
-            reason = f"the step with libtorrent is skipped and costs no points: {error}"
+            reason = f"The step with libtorrent is skipped and costs no points: {error}"
             raise LabError(reason) from None
         where = format_address(bootstrap)
         self._process = subprocess.Popen(

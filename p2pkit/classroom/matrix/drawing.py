@@ -18,7 +18,7 @@ LEGEND = (
 )
 
 
-def heat_map(cells: Iterable[Cell]) -> Axes:
+def heat_map(cells: Iterable[Cell]) -> "Axes":
     """Draw the cells that `rows` yields; each tile is shaded within its row."""
     attacks: dict[str, list[Cell]] = {}
     for cell in cells:

@@ -40,7 +40,7 @@ EXTENSION = "P2PK"
 class Rule(Settings, frozen=True, kw_only=True):
     """The originator's side of a search strategy; its fields are its settings."""
 
-    def begin(self, router: Router, search: Search) -> None:
+    def begin(self, router: "Router", search: "Search") -> None:
         """Send the first query; timers may send more until `search.done`."""
         raise NotImplementedError
 
@@ -52,7 +52,9 @@ class Rule(Settings, frozen=True, kw_only=True):
 class Course(msgspec.Struct, frozen=True, array_like=True, tag=True, gc=False):
     """The forwarding rule of a query; its fields travel in the query."""
 
-    def relay(self, router: Router, link: Link, query: Query, is_news: bool) -> None:
+    def relay(
+        self, router: "Router", link: "Link", query: "Query", is_news: bool
+    ) -> None:
         """Forward a query that arrived on `link` and has been answered locally.
 
         Parameters
@@ -68,7 +70,7 @@ class Course(msgspec.Struct, frozen=True, array_like=True, tag=True, gc=False):
         """
         raise NotImplementedError
 
-    def crossed(self, query: Query) -> int:
+    def crossed(self, query: "Query") -> int:
         """Return the number of links that a received query has crossed."""
         return query.hops + 1
 
@@ -100,7 +102,7 @@ class Courses:
             return b""
         return messages.write_ggep({EXTENSION: self._encode(course)})
 
-    def read(self, query: Query) -> Course:
+    def read(self, query: "Query") -> Course:
         """Return the forwarding rule of a query.
 
         Raises
@@ -120,7 +122,7 @@ class Courses:
             raise RemoteProtocolError("malformed forwarding rule") from error
         return course
 
-    def bare(self, query: Query) -> Query:
+    def bare(self, query: "Query") -> "Query":
         """Strip a query's extensions if they carry one of our forwarding rules."""
         if self.read(query) == self.plain:
             return query

@@ -195,6 +195,7 @@ def test_last_section_can_run_twice(
     finales = printed.count("libtorrent finds your peer: [('127.0.0.1', 7007)]")
     skips = printed.count("skipped and costs no points")
     assert (finales, skips) == ((2, 0) if has_libtorrent else (0, 2))
+    assert "Stopped here" not in printed
 
 
 def test_view_gives_the_students_node_its_own_state(notebook: dict[str, Any]) -> None:

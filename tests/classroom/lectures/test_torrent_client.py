@@ -118,6 +118,8 @@ def test_client_listens_only_on_loopback(client):
 def test_client_survives_bad_arguments(cluster, client):
     with pytest.raises(LabError, match="pass bytes"):
         client.put(object())
+    with pytest.raises(LabError, match="no node has stored it"):
+        client.put(bytes(2000))
     with pytest.raises(LabError, match=r"cannot announce: .*Error"):
         client.announce(Id(1), 1 << 70)
 

@@ -214,7 +214,7 @@ SCAPY_PORTS = frozenset({
 """Ports that scapy binds its own layers to; a test compares them with scapy's."""
 
 
-def dissect(packets: Packets, index: int) -> Packet:
+def dissect(packets: "Packets", index: int) -> Packet:
     """Return one packet of a capture with all its layers.
 
     Raises `IndexError` if there is none.
@@ -230,13 +230,13 @@ def dissect(packets: Packets, index: int) -> Packet:
     return packet
 
 
-def packet_list(packets: Packets, which: Iterable[int]) -> PacketList:
+def packet_list(packets: "Packets", which: Iterable[int]) -> PacketList:
     """Return the selected packets of a capture as a scapy `PacketList`."""
     dissected = [dissect(packets, index) for index in which]
     return PacketList(dissected, name=packets.path.name)
 
 
-def protocol_of(note: Note) -> Any:
+def protocol_of(note: "Note") -> Any:
     """Return the protocol class that a capture's metadata names; None if unknown.
 
     A file must not trigger imports, so only registered protocols and modules that are
