@@ -13,7 +13,7 @@ from p2pkit.core._notebook_errors import chain_entries, replace_traceback
 from p2pkit.core._user_code import PACKAGE_DIR, STDLIB_DIR, import_root, is_user_file
 from p2pkit.core.errors import P2PError
 
-_DRIVER_PACKAGES = ("calls", "cluster", "core", "net", "scenes", "sim")
+_DRIVER_PACKAGES = ("calls", "cluster", "core", "net", "pickling", "scenes", "sim")
 _MACHINERY = (
     *(os.path.join(PACKAGE_DIR, package, "") for package in _DRIVER_PACKAGES),
     os.path.join(STDLIB_DIR, "concurrent", ""),

@@ -30,7 +30,6 @@ from typing import Any
 import pytest
 
 from p2pkit.aio import AsyncioNode, BackgroundError
-from p2pkit.cluster.processes.pickling import pack, unpack
 from p2pkit.core import (
     ClusterError,
     Crashed,
@@ -44,6 +43,7 @@ from p2pkit.core import (
 from p2pkit.core.context import public_methods
 from p2pkit.harness import Trial
 from p2pkit.harness.reports import evidence
+from p2pkit.pickling.packing import pack, unpack
 from tests.aio.asyncio_nodes import Script, run, timeouts, virtual
 
 blocking_sleep = getattr(time, "sleep")  # noqa: B009  # no test waits: this one must be refused

@@ -13,7 +13,7 @@ PACKAGE = ROOT / "p2pkit"
 TESTS = ROOT / "tests"
 KIT = (
     "core", "sim", "net", "faults", "protocols", "attacks", "observe", "cluster",
-    "calls", "scenes", "view", "cli", "textbook",
+    "calls", "scenes", "view", "cli", "textbook", "pickling",
 )  # fmt: skip
 
 

@@ -16,7 +16,6 @@ from time import perf_counter
 from typing import TYPE_CHECKING, Any
 
 from p2pkit.cluster import Cluster
-from p2pkit.cluster.processes.pickling import Packer
 from p2pkit.core import Address, Crashed, InvariantViolated, PeerUnreachable, Record
 from p2pkit.core.driver import Tally, seeded
 from p2pkit.core.libraries import load, notebook_shell
@@ -33,6 +32,7 @@ from p2pkit.harness.sweeps.cells import (
 )
 from p2pkit.observe.check import closest
 from p2pkit.observe.paths import operations
+from p2pkit.pickling.packing import Packer
 from p2pkit.protocols import Kademlia
 from p2pkit.sim import Simulation
 

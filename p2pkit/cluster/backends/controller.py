@@ -22,9 +22,9 @@ from p2pkit.cluster.backends._replies import Reply, contain
 from p2pkit.cluster.machines.fleet import Fleet
 from p2pkit.cluster.processes import sockets
 from p2pkit.cluster.processes.launcher import HostExit, Launcher
-from p2pkit.cluster.processes.pickling import Packer, unpack
 from p2pkit.cluster.processes.wire import HostStartup, Item, unpack_value
 from p2pkit.core import ClusterError, ControlLost, SpawnFailed
+from p2pkit.pickling.packing import Packer, unpack
 
 POLL_S = 0.25
 """Polling interval for what raises no event: some host exits, and reconnections."""

@@ -16,7 +16,6 @@ from typing import TYPE_CHECKING, Any
 from p2pkit.cluster.backends.arguments import InvalidArgument, Mismatch
 from p2pkit.cluster.backends.carrier import HONEST_KIND, NodeCrashed, NodeKind
 from p2pkit.cluster.backends.converged_start import fill_tables
-from p2pkit.cluster.processes.modules import library_advice
 from p2pkit.cluster.telemetry.causes import SKIPPED, CauseLog, LogPart
 from p2pkit.cluster.telemetry.reporter import (
     HostUpdate,
@@ -51,6 +50,7 @@ from p2pkit.core.state import details_of, state_of
 from p2pkit.faults import Link, NetworkModel, Plan, Rule
 from p2pkit.faults.nat import Home, Internet
 from p2pkit.observe.snapshot import total
+from p2pkit.pickling.modules import library_advice
 
 if TYPE_CHECKING:
     from p2pkit.net import Network

@@ -15,8 +15,6 @@ from typing import Any, cast
 import msgspec
 from msgspec.structs import astuple
 
-from p2pkit.cluster.processes.pickling import pack_for_parent, unpack
-from p2pkit.cluster.processes.unpickling import Call
 from p2pkit.core import (
     ClusterError,
     Event,
@@ -28,6 +26,8 @@ from p2pkit.core import (
 )
 from p2pkit.core.driver import signal_name
 from p2pkit.core.error_reports import user_line
+from p2pkit.pickling.packing import pack_for_parent, unpack
+from p2pkit.pickling.unpickling import Call
 
 Item = tuple[str, int, bytes]
 """A command or a kind of reply, the call's number (0 in a report), and a pickle."""

@@ -22,7 +22,6 @@ from types import (
 from typing import Any
 from weakref import WeakKeyDictionary
 
-from p2pkit.cluster.processes.modules import imported_by
 from p2pkit.core._attributes import (
     SCALARS,
     collection_attributes,
@@ -34,6 +33,7 @@ from p2pkit.core._named_values import variables_used_by
 from p2pkit.core._own_settings import is_constant, large_settings
 from p2pkit.core._user_code import is_library_module
 from p2pkit.observe.verdict import Verdict
+from p2pkit.pickling.modules import imported_by
 
 MAX_ITEMS = 1_000
 """Size above which an array is sampled, and a graph's nodes and edges are counted."""

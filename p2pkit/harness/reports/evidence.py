@@ -19,7 +19,6 @@ from pathlib import Path
 from types import CodeType, FrameType
 from typing import Any, NamedTuple
 
-from p2pkit.cluster.processes.pickling import pack, unpack
 from p2pkit.core import Codec, LabError, Protocol
 from p2pkit.core._files import save_file, user_path
 from p2pkit.core._user_code import is_user_file
@@ -40,6 +39,7 @@ from p2pkit.harness.support.worker_processes import map_parallel
 from p2pkit.harness.trials.trial import LONGER_SHRINK_S, Case, Played, Trial
 from p2pkit.observe import Snapshot
 from p2pkit.observe.verdict import Verdict
+from p2pkit.pickling.packing import pack, unpack
 from p2pkit.view.render.lamport import SpaceTime
 from p2pkit.view.render.stills import still
 from p2pkit.view.render.svg import svg_image

@@ -14,11 +14,11 @@ from typing import Any, ParamSpec, TypeVar
 import cloudpickle  # type: ignore[import-untyped]  # ships no types
 import msgspec
 
-from p2pkit.cluster.processes import classes, generators, modules, variables, wrappers
 from p2pkit.core._inspect import get_annotations
 from p2pkit.core._named_values import names_in, resolve_lazy_imports
 from p2pkit.core._user_code import is_library_module, is_user_module
 from p2pkit.observe._library_objects import is_global
+from p2pkit.pickling import classes, generators, modules, variables, wrappers
 
 _CODE_FIELDS = (
     "co_code", "co_consts", "co_names", "co_varnames", "co_freevars", "co_cellvars",

@@ -20,15 +20,7 @@ from threading import Thread
 from typing import Any
 
 from p2pkit.cluster.options import is_in_sweep
-from p2pkit.cluster.processes import generators
 from p2pkit.cluster.processes.descriptors import detach_stdin
-from p2pkit.cluster.processes.input_log import InputLog
-from p2pkit.cluster.processes.modules import library_advice
-from p2pkit.cluster.processes.pickling import (
-    Packer,
-    pack_for_parent,
-    unpack,
-)
 from p2pkit.core import ClusterError
 from p2pkit.core.libraries import load
 from p2pkit.harness.support.worker_processes import map_parallel
@@ -39,6 +31,14 @@ from p2pkit.harness.sweeps.cache import (
 )
 from p2pkit.harness.sweeps.cells import Cell, as_rows
 from p2pkit.harness.sweeps.warning_log import WarningLog
+from p2pkit.pickling import generators
+from p2pkit.pickling.input_log import InputLog
+from p2pkit.pickling.modules import library_advice
+from p2pkit.pickling.packing import (
+    Packer,
+    pack_for_parent,
+    unpack,
+)
 
 PRELOADED = ("p2pkit", "numpy", "pandas", "scipy", "networkx")
 """Packages that a worker imports once a cell has, which saves the next ones time."""

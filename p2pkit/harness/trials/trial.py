@@ -25,7 +25,6 @@ from p2pkit.cluster.backends.external import is_external
 from p2pkit.cluster.control.run import ClusterRun
 from p2pkit.cluster.injection.schedule import Step
 from p2pkit.cluster.keywords import resolve, resolves_keywords
-from p2pkit.cluster.processes.pickling import Packer
 from p2pkit.core import LabError, Rng
 from p2pkit.core.driver import infrequent_gc
 from p2pkit.faults import Link
@@ -52,6 +51,7 @@ from p2pkit.harness.trials.seed_checks import RunSummary
 from p2pkit.harness.trials.shrinking import Reruns, Shrinker
 from p2pkit.harness.trials.single_run import Execution, calibration_run, lacks_success
 from p2pkit.observe.verdict import Verdict
+from p2pkit.pickling.packing import Packer
 
 if TYPE_CHECKING:
     from p2pkit.harness.exhaustive.results import Exploration

@@ -7,18 +7,18 @@ from typing import Any
 
 import msgspec
 
-from p2pkit.cluster.processes import recipes
-from p2pkit.cluster.processes.pickler import (
+from p2pkit.core._inspect import signature
+from p2pkit.core._named_values import names_in
+from p2pkit.core._sources import source_of
+from p2pkit.core._user_code import variables_of
+from p2pkit.pickling import recipes
+from p2pkit.pickling.pickler import (
     REMEDY,
     Pickler,
     describe,
     loading_problem,
     problem,
 )
-from p2pkit.core._inspect import signature
-from p2pkit.core._named_values import names_in
-from p2pkit.core._sources import source_of
-from p2pkit.core._user_code import variables_of
 
 
 def find_recipes(

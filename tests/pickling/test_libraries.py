@@ -10,7 +10,7 @@ from pathlib import Path
 import networkx
 import pytest
 
-from p2pkit.cluster.processes.library_state import is_per_process, is_setting
+from p2pkit.pickling.library_state import is_per_process, is_setting
 
 CLUSTER = """
 from p2pkit import Cluster

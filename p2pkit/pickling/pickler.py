@@ -24,7 +24,15 @@ from typing import Any
 
 import cloudpickle  # type: ignore[import-untyped]  # ships no types
 
-from p2pkit.cluster.processes import (
+from p2pkit.core import Id
+from p2pkit.core._inspect import get_annotations
+from p2pkit.core._named_values import names_in, resolve_lazy_imports
+from p2pkit.core._sources import source_of
+from p2pkit.core._user_code import is_user_module
+from p2pkit.observe import _library_objects
+from p2pkit.observe._library_objects import is_global
+from p2pkit.observe.values import ATOMIC_TYPES, struct_reducer
+from p2pkit.pickling import (
     classes,
     generated,
     generators,
@@ -36,23 +44,15 @@ from p2pkit.cluster.processes import (
     resources,
     unpickling,
 )
-from p2pkit.cluster.processes.statements import Statements
-from p2pkit.cluster.processes.unpickling import Call
-from p2pkit.cluster.processes.variables import IMPORTS, ModuleUses
-from p2pkit.cluster.processes.wrappers import (
+from p2pkit.pickling.statements import Statements
+from p2pkit.pickling.unpickling import Call
+from p2pkit.pickling.variables import IMPORTS, ModuleUses
+from p2pkit.pickling.wrappers import (
     HINT_REDUCERS,
     WRAPPER_TYPES,
     is_dispatcher,
     reduce_wrapper,
 )
-from p2pkit.core import Id
-from p2pkit.core._inspect import get_annotations
-from p2pkit.core._named_values import names_in, resolve_lazy_imports
-from p2pkit.core._sources import source_of
-from p2pkit.core._user_code import is_user_module
-from p2pkit.observe import _library_objects
-from p2pkit.observe._library_objects import is_global
-from p2pkit.observe.values import ATOMIC_TYPES, struct_reducer
 from p2pkit.protocols.registry import package_of
 
 _SENTINEL: Any = getattr(builtins, "sentinel", None)  # since Python 3.15

@@ -12,11 +12,11 @@ from collections.abc import Callable, Iterator
 from types import CodeType, FunctionType, ModuleType
 from typing import Any, NamedTuple
 
-from p2pkit.cluster.processes import statements
-from p2pkit.cluster.processes.outlines import outline
-from p2pkit.cluster.processes.statements import Statements
 from p2pkit.core import ClusterError
 from p2pkit.core._user_code import is_user_module, variables_of
+from p2pkit.pickling import statements
+from p2pkit.pickling.outlines import outline
+from p2pkit.pickling.statements import Statements
 
 _WRITING_MODE = re.compile(r"[wax][bt+]*")
 

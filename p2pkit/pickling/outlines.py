@@ -23,8 +23,8 @@ from types import (
 )
 from typing import Any
 
-from p2pkit.cluster.processes import generators, interpreter, resources
 from p2pkit.core._attributes import SCALARS
+from p2pkit.pickling import generators, interpreter, resources
 
 
 def outline(value: Any) -> list[Any]:

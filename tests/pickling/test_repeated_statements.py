@@ -14,8 +14,8 @@ import pytest
 from p2pkit import Cluster
 from p2pkit.core import ClusterError, Message, MsgpackCodec, Protocol, Settings
 from p2pkit.harness import sweep
-from tests.cluster.processes.own_modules import PEER, answer_of
-from tests.cluster.processes.own_modules import load as load
+from tests.pickling.own_modules import PEER, answer_of
+from tests.pickling.own_modules import load as load
 
 pytestmark = [pytest.mark.sockets, pytest.mark.slow]
 

@@ -9,8 +9,8 @@ import pytest
 
 from p2pkit.core import ClusterError
 from p2pkit.harness import sweep
-from tests.cluster.processes.own_modules import answer_of
-from tests.cluster.processes.own_modules import load as load
+from tests.pickling.own_modules import answer_of
+from tests.pickling.own_modules import load as load
 
 pytestmark = [pytest.mark.sockets, pytest.mark.slow]
 

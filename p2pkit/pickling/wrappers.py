@@ -8,8 +8,8 @@ from typing import Any
 
 import msgspec
 
-from p2pkit.cluster.processes import classes
 from p2pkit.core._inspect import aliased, substituted
+from p2pkit.pickling import classes
 
 LRU_CACHE_TYPE = type(functools.cache(int))
 WRAPPER_TYPES = LRU_CACHE_TYPE, typing.NewType, typing.TypeAliasType

@@ -14,9 +14,9 @@ import pickle
 from contextlib import suppress
 from typing import Any
 
-from p2pkit.cluster.processes import classes, failures
-from p2pkit.cluster.processes.pickler import Pickler, Receivers, is_plain
 from p2pkit.observe.values import pickled
+from p2pkit.pickling import classes, failures
+from p2pkit.pickling.pickler import Pickler, Receivers, is_plain
 
 unpack = pickle.loads
 

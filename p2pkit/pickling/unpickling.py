@@ -10,7 +10,7 @@ from collections.abc import Callable
 from types import CodeType
 from typing import Any
 
-from p2pkit.cluster.processes import classes, generated, modules, patches
+from p2pkit.pickling import classes, generated, modules, patches
 
 
 class Call:

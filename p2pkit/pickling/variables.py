@@ -5,9 +5,9 @@ from collections import defaultdict
 from types import FunctionType, ModuleType
 from typing import Any
 
-from p2pkit.cluster.processes import modules
-from p2pkit.cluster.processes.unpickling import Call
 from p2pkit.core._user_code import is_user_module
+from p2pkit.pickling import modules
+from p2pkit.pickling.unpickling import Call
 
 SKIPPED_GLOBALS = ("__builtins__", "__spec__", "__loader__", "__path__")
 

@@ -17,7 +17,7 @@ from weakref import WeakKeyDictionary, WeakValueDictionary
 
 import msgspec
 
-from p2pkit.cluster.processes.classes import ReduceTuple
+from p2pkit.pickling.classes import ReduceTuple
 
 _CHUNK_BYTES = 2**20
 

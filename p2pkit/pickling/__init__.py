@@ -1,0 +1,1 @@
+"""Sends the user's code to other processes."""
