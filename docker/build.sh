@@ -10,7 +10,7 @@ tag=${TAG:-p2pkit}
 base=${BASE:-$(sed -n 's/^ARG BASE=//p' docker/Dockerfile)}
 local_python=3.15 # Debian's own is too old
 local_base=p2pkit-base:trixie-python$local_python
-commit=$(python3 -c 'import runpy; print(runpy.run_path("p2pkit/_origin.py")["commit"]())' ||
+commit=$(python3 -c 'import runpy; print(runpy.run_path("p2pkit/runtime/origin.py")["commit"]())' ||
     true)
 build=(docker build -f docker/Dockerfile --build-arg COMMIT="$commit" -t "$tag")
 

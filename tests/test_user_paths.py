@@ -13,7 +13,6 @@ from p2pkit.classroom.grading.class_statistics import grades
 from p2pkit.classroom.grading.settings import settings_in
 from p2pkit.cli.app import build
 from p2pkit.cli.guard import guarded
-from p2pkit.core._files import user_path
 from p2pkit.harness import sweep
 from p2pkit.harness.maelstrom.process import find_program
 from p2pkit.harness.servers.machine import validated_argv
@@ -21,6 +20,7 @@ from p2pkit.observe import Kept, read_churn, read_topology
 from p2pkit.observe.capture import Packets
 from p2pkit.observe.capture.packets import SAMPLE_FOLDER
 from p2pkit.protocols import Floodsub, Kademlia
+from p2pkit.runtime.files import user_path
 from p2pkit.systems.ipfs.service import add_path, open_blocks, write_path
 
 LABS = Path(__file__).parents[1] / "labs"

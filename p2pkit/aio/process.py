@@ -26,11 +26,11 @@ from p2pkit.core import (
     P2PError,
     brief,
 )
-from p2pkit.core._attributes import note_initial_attributes
-from p2pkit.core._iterators import collect
 from p2pkit.core.context import done
 from p2pkit.core.driver import CLUSTER_FOLDER, LazyRng
 from p2pkit.core.errors import close_on_error
+from p2pkit.core.iterators import collect
+from p2pkit.introspection.attributes import note_initial_attributes
 
 MAKE_DISK: ContextVar[Callable[[Any], Any] | None] = ContextVar("disk", default=None)
 """Set by a trial with power failures: returns the `NodeLoop.disk` of a new process."""

@@ -22,10 +22,10 @@ from p2pkit.calls.summary_text import gap_notes
 from p2pkit.cluster.options import is_in_sweep, require_seconds
 from p2pkit.cluster.packets.capture import empty_packets
 from p2pkit.core import CaptureError, ClusterError, validate
-from p2pkit.core._guests import refuse_guest
 from p2pkit.core.driver import infrequent_gc
 from p2pkit.core.libraries import load
 from p2pkit.observe.capture.packets import Packets, reserved
+from p2pkit.observe.guests import refuse_guest
 from p2pkit.protocols.wording import counted
 
 if TYPE_CHECKING:

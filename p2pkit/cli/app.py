@@ -12,11 +12,11 @@ from typing import Annotated, Any
 
 import typer
 
-from p2pkit import __version__, _addons
-from p2pkit._origin import commit
+from p2pkit import __version__, addons
 from p2pkit.cli import commands
 from p2pkit.cli.guard import EXIT_INTERRUPTED, loaded, say, warn
 from p2pkit.cli.links import handlers
+from p2pkit.runtime.origin import commit
 
 CORE_COMMANDS = ("demo", "node", "call", "get", "capture", "rack", "doctor")
 
@@ -60,7 +60,7 @@ def build(chosen: str | None = None) -> typer.Typer:
             app.add_typer(command, name=name)
         else:
             if name == "node":
-                command = _with_options(command, loaded(_addons.NODE_OPTIONS))
+                command = _with_options(command, loaded(addons.NODE_OPTIONS))
             elif name == "get":
                 kinds = "; ".join(handler.kinds for handler in handlers())
                 text = f"{text}\n\nIt accepts {kinds or 'nothing without an add-on'}."
@@ -74,9 +74,9 @@ def _commands(chosen: str | None) -> dict[str, Any]:
     kit = {name: getattr(commands, name) for name in CORE_COMMANDS}
     if chosen in kit:
         return {chosen: kit[chosen]}
-    if chosen in _addons.bundled_targets(_addons.COMMANDS):
-        return {chosen: _addons.load(_addons.COMMANDS, chosen)}
-    return kit | loaded(_addons.COMMANDS) | kit
+    if chosen in addons.bundled_targets(addons.COMMANDS):
+        return {chosen: addons.load(addons.COMMANDS, chosen)}
+    return kit | loaded(addons.COMMANDS) | kit
 
 
 def _with_options(

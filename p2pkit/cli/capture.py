@@ -14,10 +14,10 @@ from p2pkit.cli.node import find_method, to_json
 from p2pkit.cluster import Cluster
 from p2pkit.cluster.packets.capture import DEFAULT_LIMIT_BYTES
 from p2pkit.core import LocalProtocolError
-from p2pkit.core._waits import wait_in_slices
 from p2pkit.observe.capture.live import capture_ports
 from p2pkit.observe.capture.packets import Packets, metadata_path, require_free_path
 from p2pkit.protocols.registry import find
+from p2pkit.runtime.waits import wait_in_slices
 
 
 def capture_cluster(

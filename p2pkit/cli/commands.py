@@ -5,7 +5,7 @@ from typing import Annotated, Any, get_args
 
 from typer import Argument, Context, Option
 
-from p2pkit._addons import NODE_OPTIONS
+from p2pkit.addons import NODE_OPTIONS
 from p2pkit.cli.guard import fail, guarded, loaded
 from p2pkit.cli.links import handlers
 from p2pkit.cli.options import (

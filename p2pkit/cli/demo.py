@@ -11,11 +11,12 @@ from typing import Any
 from p2pkit.cli.guard import say
 from p2pkit.cli.node import returns_operation
 from p2pkit.cluster import Cluster
-from p2pkit.core import Address, LocalProtocolError, P2PError, _inspect, format_address
-from p2pkit.core._waits import wait_in_slices
+from p2pkit.core import Address, LocalProtocolError, P2PError, format_address
 from p2pkit.core.description import Description
 from p2pkit.core.errors import close_on_error
+from p2pkit.introspection import type_hints
 from p2pkit.protocols.registry import PROTOCOLS, describe, find
+from p2pkit.runtime.waits import wait_in_slices
 from p2pkit.scenes.director import director
 from p2pkit.scenes.start import GUIDES, SCENES, find_scene, start_scene
 from p2pkit.view import LiveView, watch
@@ -202,7 +203,7 @@ def example_call(kind: type[Any]) -> list[str]:
     """Return CLI arguments for an example call, with ``--stay`` if it needs time."""
     verb = next((name for name in EXAMPLE_METHODS if hasattr(kind, name)), "neighbors")
     method = getattr(kind, verb)
-    parameters = list(_inspect.signature(method).parameters.values())[1:]  # not self
+    parameters = list(type_hints.signature(method).parameters.values())[1:]  # not self
     needed = [
         "hello" for parameter in parameters if parameter.default is parameter.empty
     ]

@@ -11,7 +11,7 @@ from importlib import metadata
 from importlib.util import find_spec
 from typing import NamedTuple
 
-from p2pkit._addons import PROBES
+from p2pkit.addons import PROBES
 from p2pkit.cli.guard import loaded, say
 from p2pkit.core.libraries import install_line, installer, python_command
 

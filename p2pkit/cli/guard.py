@@ -7,7 +7,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any, NoReturn
 
-from p2pkit import _addons
+from p2pkit import addons
 
 FAILED = 1
 """Exit status of a failed command."""
@@ -54,7 +54,7 @@ def _expanded(value: Any) -> Any:
         return [_expanded(item) for item in value]
     if not isinstance(value, Path):
         return value
-    from p2pkit.core._files import user_path  # not needed for --help
+    from p2pkit.runtime.files import user_path  # not needed for --help
 
     return user_path(value)
 
@@ -95,9 +95,9 @@ def loaded(group: str) -> dict[str, Any]:
     A broken add-on must not disable the commands that do not need it.
     """
     objects = {}
-    for name in _addons.names(group):
+    for name in addons.names(group):
         try:
-            objects[name] = _addons.load(group, name)
+            objects[name] = addons.load(group, name)
         except Exception as error:
             if not _is_user_error(error):
                 raise

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from functools import cache
 from typing import NamedTuple
 
-from p2pkit._addons import LINKS
+from p2pkit.addons import LINKS
 from p2pkit.cli.guard import loaded, warn
 
 

@@ -10,7 +10,7 @@ from typing import Any
 from p2pkit.cluster.control.run import ClusterRun
 from p2pkit.core import P2PError
 from p2pkit.core.context import public_methods
-from p2pkit.core.libraries import ipython_shell
+from p2pkit.runtime.notebooks import ipython_shell
 
 _NODE_ATTRIBUTE = re.compile(r"(?<![\w.])(\w+)\[([^][:]+)\]\.(\w*)$")
 

@@ -20,8 +20,8 @@ import msgspec
 
 from p2pkit.cluster.control.run import ClusterRun
 from p2pkit.core import Address, ClusterError, P2PError, format_address
-from p2pkit.core._files import decode_text, replace_file, require_writable
 from p2pkit.protocols.wording import counted
+from p2pkit.runtime.files import decode_text, replace_file, require_writable
 
 if TYPE_CHECKING:
     from p2pkit.cluster.node_database import RowName

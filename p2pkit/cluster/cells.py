@@ -18,8 +18,8 @@ from types import FrameType, FunctionType, ModuleType
 from typing import Any, Protocol
 from weakref import WeakKeyDictionary, WeakSet
 
-from p2pkit.core._user_code import is_user_module
-from p2pkit.core.libraries import ipython_shell
+from p2pkit.introspection.user_code import is_user_module
+from p2pkit.runtime.notebooks import ipython_shell
 
 MAX_OBJECTS = 1_000_000
 """Maximum number of objects searched after a cell; beyond it clusters stay open."""

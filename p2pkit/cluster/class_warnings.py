@@ -12,10 +12,10 @@ from types import CodeType, FunctionType, ModuleType
 from typing import Any
 
 from p2pkit.core import Reply
-from p2pkit.core._inspect import signature
-from p2pkit.core._user_code import is_user_file
-from p2pkit.core.call_sites import start_of
-from p2pkit.core.task_methods import nested_code, own_functions
+from p2pkit.introspection.call_sites import start_of
+from p2pkit.introspection.functions import nested_code, own_functions
+from p2pkit.introspection.type_hints import signature
+from p2pkit.introspection.user_code import is_user_file
 
 
 def warn_of_mistakes(kind: type, *, is_virtual: bool) -> None:

@@ -13,14 +13,14 @@ from importlib.metadata import PackageNotFoundError, version
 from pathlib import Path
 from typing import Any
 
-from p2pkit._origin import origin
 from p2pkit.cluster.backends.carrier import HostConfig
 from p2pkit.core import ClusterError
-from p2pkit.core._files import replace_file
 from p2pkit.observe import Snapshot, Trace
-from p2pkit.observe._stored_values import as_json
 from p2pkit.observe.calls import History
 from p2pkit.observe.run_folder import FORMAT_VERSION, save_final_state
+from p2pkit.observe.stored_values import as_json
+from p2pkit.runtime.files import replace_file
+from p2pkit.runtime.origin import origin
 
 RESULT_FILES = ("trace.msgpack", "end.msgpack", "hosts.log")
 

@@ -2,7 +2,6 @@
 
 from typing import TYPE_CHECKING
 
-from p2pkit.core import _sources
 from p2pkit.core.addresses import (
     Address,
     Contact,
@@ -78,6 +77,7 @@ from p2pkit.core.recent import Recent
 from p2pkit.core.requests import Requests
 from p2pkit.core.tasks import cancelled_error
 from p2pkit.core.waiting import Lock
+from p2pkit.introspection import sources
 
 if TYPE_CHECKING:
     import asyncio
@@ -155,7 +155,8 @@ __all__ = [
     "working_for",
 ]  # fmt: skip
 
-_sources.start_recording()
+# As early as possible: the user may edit a module's file after importing it.
+sources.start_recording()
 
 if not TYPE_CHECKING:  # or type checkers would accept any name
 

@@ -14,7 +14,6 @@ from typing import TYPE_CHECKING, Any, ClassVar
 
 from p2pkit.core import waiting
 from p2pkit.core.addresses import Address, Contact
-from p2pkit.core.call_sites import AWAITED, DISCARDED, KEPT, STORED, site_of
 from p2pkit.core.causes import share_timer, stated_of
 from p2pkit.core.errors import validate
 from p2pkit.core.message import Request
@@ -22,6 +21,7 @@ from p2pkit.core.operations import Operation
 from p2pkit.core.rpc import Rpc
 from p2pkit.core.task_methods import as_task
 from p2pkit.core.tasks import AsyncCall, Tasks
+from p2pkit.introspection.call_sites import AWAITED, DISCARDED, KEPT, STORED, site_of
 
 if TYPE_CHECKING:
     from p2pkit.core.context import Context

@@ -13,7 +13,6 @@ from hashlib import sha1
 from typing import Any, ClassVar
 from typing import Protocol as Interface
 
-from p2pkit.core._plain_data import plain_attributes
 from p2pkit.core.addresses import Address, Contact, Edge, format_address
 from p2pkit.core.async_methods import DRIVER_HOOKS, AsyncMethods
 from p2pkit.core.complete_graph import Others, as_others, as_tuple, without
@@ -21,6 +20,7 @@ from p2pkit.core.driver import LazyRng, Socket
 from p2pkit.core.events import Event, Joined
 from p2pkit.core.message import Codec, Settings
 from p2pkit.core.operations import Operation
+from p2pkit.core.plain_data import plain_attributes
 from p2pkit.core.state import state_of, stated_edges
 
 Rng = random.Random

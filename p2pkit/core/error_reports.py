@@ -9,11 +9,20 @@ from functools import wraps
 from types import FrameType
 from typing import Any, cast
 
-from p2pkit.core._notebook_errors import chain_entries, replace_traceback
-from p2pkit.core._user_code import PACKAGE_DIR, STDLIB_DIR, import_root, is_user_file
 from p2pkit.core.errors import P2PError
+from p2pkit.introspection.attributes import BASE_ATTRIBUTES
+from p2pkit.introspection.user_code import (
+    PACKAGE_DIR,
+    STDLIB_DIR,
+    import_root,
+    is_user_file,
+)
+from p2pkit.runtime.notebook_errors import chain_entries, replace_traceback
 
-_DRIVER_PACKAGES = ("calls", "cluster", "core", "net", "pickling", "scenes", "sim")
+_DRIVER_PACKAGES = (
+    "calls", "cluster", "core", "introspection", "net", "pickling", "proxies",
+    "runtime", "scenes", "sim",
+)  # fmt: skip
 _MACHINERY = (
     *(os.path.join(PACKAGE_DIR, package, "") for package in _DRIVER_PACKAGES),
     os.path.join(STDLIB_DIR, "concurrent", ""),
@@ -22,9 +31,6 @@ _MACHINERY = (
 """Paths of the code that runs a protocol, whose frames a traceback leaves out."""
 
 MAX_FRAMES = 20
-
-BASE_ATTRIBUTES = ("ctx", "config", "contacts")
-"""The attributes that the `__init__` of `core.Protocol` sets."""
 
 USE_AWAIT = "put await before the call, in an async def method"
 NOT_ASYNCIO = (

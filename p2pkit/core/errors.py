@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from reprlib import Repr
 from typing import Any, Self
 
-from p2pkit.core._notebook_errors import render_traceback
+from p2pkit.runtime.notebook_errors import render_traceback
 
 
 class P2PError(Exception):

@@ -81,17 +81,6 @@ def uvloop_factory() -> Any:
         return None
 
 
-def ipython_shell() -> Any:
-    """Return the running IPython shell, or None."""
-    ipython = sys.modules.get("IPython")  # a shell has imported it already
-    return ipython.get_ipython() if ipython is not None else None
-
-
-def notebook_shell() -> Any:
-    """Return the IPython shell if running in a notebook kernel, else None."""
-    return shell if hasattr(shell := ipython_shell(), "kernel") else None
-
-
 # Bencoding, BitTorrent's encoding. `bencode2` is strict: it rejects unsorted and
 # repeated keys, leading zeros and trailing bytes, so each value has exactly one
 # encoding and can be hashed and signed.

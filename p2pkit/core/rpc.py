@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING, Any
 
 from msgspec.structs import astuple, replace
 
-from p2pkit.core._field_errors import WrongFieldType
 from p2pkit.core.addresses import Address, Contact, format_address
 from p2pkit.core.causes import node_of
 from p2pkit.core.driver import LazyRng
@@ -26,6 +25,7 @@ from p2pkit.core.errors import (
     validate,
 )
 from p2pkit.core.events import AnsweredLater, Dropped, Step
+from p2pkit.core.field_errors import WrongFieldType
 from p2pkit.core.hops import RequestLog, Trigger
 from p2pkit.core.message import Reply, Request
 from p2pkit.core.operations import Operation

@@ -6,11 +6,11 @@ from functools import cache
 from pkgutil import resolve_name
 from typing import TYPE_CHECKING, Any
 
-from p2pkit.core._attributes import data_attributes
 from p2pkit.core.addresses import Address, Contact, Edge, Id
 from p2pkit.core.driver import LazyRng
 from p2pkit.core.errors import LocalProtocolError, brief
 from p2pkit.core.value_text import COLLECTIONS, is_address
+from p2pkit.introspection.attributes import data_attributes
 
 if TYPE_CHECKING:
     from p2pkit.core.description import State

@@ -2,15 +2,22 @@
 
 import inspect
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from functools import lru_cache, wraps
-from types import CodeType, FunctionType
+from types import FunctionType
 from typing import Any
 
-from p2pkit.core._inspect import signature
-from p2pkit.core._user_code import PACKAGE_DIR
 from p2pkit.core.addresses import Id
-from p2pkit.core.call_sites import AWAITED, DISCARDED, INSPECTED, STORED, CallSite
+from p2pkit.introspection.call_sites import (
+    AWAITED,
+    DISCARDED,
+    INSPECTED,
+    STORED,
+    CallSite,
+)
+from p2pkit.introspection.functions import nested_code, own_functions
+from p2pkit.introspection.type_hints import signature
+from p2pkit.introspection.user_code import PACKAGE_DIR
 
 _HAND_OVERS = frozenset({"create_task", "ensure_future", "run_coroutine_threadsafe"})
 """The functions with which a program gives a coroutine to asyncio."""
@@ -91,23 +98,3 @@ def _starts_asyncio_tasks(kind: type) -> bool:
             ):
                 return True
     return False
-
-
-def own_functions(kind: type) -> Iterator[FunctionType]:
-    """Yield the methods of a class that p2pkit does not define, as they are written."""
-    for base in kind.__mro__:
-        for member in vars(base).values():
-            if isinstance(member, FunctionType):
-                function = inspect.unwrap(member)
-                if not isinstance(function, FunctionType):
-                    continue
-                if not function.__code__.co_filename.startswith(PACKAGE_DIR):
-                    yield function
-
-
-def nested_code(code: CodeType) -> Iterator[CodeType]:
-    """Yield a code object, and those of the functions inside it."""
-    yield code
-    for constant in code.co_consts:
-        if isinstance(constant, CodeType):
-            yield from nested_code(constant)

@@ -22,7 +22,14 @@ from typing import Any, NoReturn, Self, cast
 
 from p2pkit.core._kept_calls import global_calls, holds_any
 from p2pkit.core.addresses import Id
-from p2pkit.core.call_sites import (
+from p2pkit.core.causes import as_maintenance, is_maintenance, node_of, stated_of
+from p2pkit.core.driver import VIA_TIMER, monotonic_of
+from p2pkit.core.error_reports import NOT_ASYNCIO, USE_AWAIT, user_line
+from p2pkit.core.errors import LocalProtocolError, P2PError, RemoteProtocolError, brief
+from p2pkit.core.events import Dropped
+from p2pkit.core.hops import CALL, RequestLog
+from p2pkit.core.operations import Operation
+from p2pkit.introspection.call_sites import (
     AWAITED,
     DISCARDED,
     INSPECTED,
@@ -32,13 +39,6 @@ from p2pkit.core.call_sites import (
     CallSite,
     site_of,
 )
-from p2pkit.core.causes import as_maintenance, is_maintenance, node_of, stated_of
-from p2pkit.core.driver import VIA_TIMER, monotonic_of
-from p2pkit.core.error_reports import NOT_ASYNCIO, USE_AWAIT, user_line
-from p2pkit.core.errors import LocalProtocolError, P2PError, RemoteProtocolError, brief
-from p2pkit.core.events import Dropped
-from p2pkit.core.hops import CALL, RequestLog
-from p2pkit.core.operations import Operation
 
 MAX_UNREAD_S = 10.0
 """Time after which an unread exception counts as a bug although its caller still runs;

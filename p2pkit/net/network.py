@@ -23,15 +23,15 @@ from p2pkit.core import (
     TransportError,
     format_address,
 )
-from p2pkit.core._attributes import note_initial_attributes
-from p2pkit.core._field_errors import encoder_of
-from p2pkit.core._own_settings import own_settings
 from p2pkit.core.addresses import OUTSIDE_CLUSTER, require_confined
 from p2pkit.core.driver import USE_ADDRESS, NodeTimer, OnRecord, seeded
 from p2pkit.core.errors import brief
+from p2pkit.core.field_errors import encoder_of
 from p2pkit.faults import Plan
+from p2pkit.introspection.attributes import note_initial_attributes
+from p2pkit.introspection.own_settings import own_settings
 from p2pkit.net import streams
-from p2pkit.net._clocks import Epoch, wall_offset_s
+from p2pkit.net.clocks import Epoch, wall_offset_s
 from p2pkit.net.datagrams import DatagramContext, DatagramNode
 from p2pkit.net.node import (
     NetContext,

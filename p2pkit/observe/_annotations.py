@@ -8,7 +8,7 @@ from inspect import getattr_static, isfunction, unwrap
 from typing import Any, TypeVar, get_args, get_origin, get_type_hints
 
 from p2pkit.core import Operation
-from p2pkit.core._inspect import get_annotations, signature
+from p2pkit.introspection.type_hints import get_annotations, signature
 
 
 class Unresolved:

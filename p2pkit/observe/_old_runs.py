@@ -38,10 +38,11 @@ from typing import Any, Final, Literal, Union, get_args, get_origin, is_typeddic
 import msgspec
 
 from p2pkit.core import Delivered, Event, Id, Joined, Record
-from p2pkit.core._inspect import aliased, signature
 from p2pkit.core.canonical import canonical, decode_big_int
+from p2pkit.introspection.type_hints import aliased, signature
 from p2pkit.observe._annotations import Unresolved, call_hints, field_hints, substitute
-from p2pkit.observe._stored_values import (
+from p2pkit.observe.calls import Call
+from p2pkit.observe.stored_values import (
     COLLECTIONS,
     OLD_FIELD_COUNTS,
     TEXT_TYPES,
@@ -50,7 +51,6 @@ from p2pkit.observe._stored_values import (
     field_names,
     subclasses,
 )
-from p2pkit.observe.calls import Call
 from p2pkit.protocols.registry import package_of
 
 _RECORD_PREFIX = canonical(Record(0.0, "", Joined(0)))[:9]

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from p2pkit.core import Finished, Step
 from p2pkit.core.hops import CALL, Trigger, last_answer
-from p2pkit.observe._trees import has_forwarded
+from p2pkit.observe.trees import has_forwarded
 
 MAX_REACTION_S = 0.002
 """On sockets, a request this long after every reply was sent by a timer."""

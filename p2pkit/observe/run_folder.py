@@ -15,14 +15,11 @@ from zlib import crc32
 import msgspec
 
 from p2pkit.core import ClusterError, Contact, Counters, Edge, Event, Record
-from p2pkit.core._files import replace_file, user_path
 from p2pkit.core.complete_graph import Members, Others
 from p2pkit.core.driver import infrequent_gc
 from p2pkit.core.trace import Trace, kept
 from p2pkit.core.trace_losses import Losses
 from p2pkit.observe._old_runs import OLD_LIMIT, LegacyReader, decode, split_records
-from p2pkit.observe._stored_values import Unread as Unread
-from p2pkit.observe._stored_values import dump, has_unread, load
 from p2pkit.observe.calls import Call
 from p2pkit.observe.snapshot import (
     NodeSnapshot,
@@ -31,7 +28,10 @@ from p2pkit.observe.snapshot import (
     with_edges,
     with_tuples,
 )
+from p2pkit.observe.stored_values import Unread as Unread
+from p2pkit.observe.stored_values import dump, has_unread, load
 from p2pkit.protocols.registry import named
+from p2pkit.runtime.files import replace_file, user_path
 
 if TYPE_CHECKING:
     import networkx as nx

@@ -14,10 +14,10 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 import networkx as nx
 
 from p2pkit.core import Counters, Finished, Record
-from p2pkit.core._guests import refuse_guest
 from p2pkit.core.trace import check_kinds, kept
 from p2pkit.core.trace_losses import RECEIPTS
 from p2pkit.observe.epidemic import receipt_of, receipts
+from p2pkit.observe.guests import refuse_guest
 from p2pkit.observe.snapshot import Snapshot
 from p2pkit.observe.verdict import Verdict
 from p2pkit.observe.views import linked

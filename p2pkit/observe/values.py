@@ -16,8 +16,16 @@ from typing import Any
 import msgspec
 
 from p2pkit.core import ClusterError, brief
-from p2pkit.core._attributed import Attributed, compared_attributes, without_attributes
-from p2pkit.observe._library_objects import is_sentinel, may_be_sentinel, reduce_by_name
+from p2pkit.introspection.attributed import (
+    Attributed,
+    compared_attributes,
+    without_attributes,
+)
+from p2pkit.introspection.library_objects import (
+    is_sentinel,
+    may_be_sentinel,
+    reduce_by_name,
+)
 
 ATOMIC_TYPES = frozenset({type(None), bool, int, float, str, bytes})
 """Immutable scalar types, whose values need no copy."""

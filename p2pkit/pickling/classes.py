@@ -18,7 +18,7 @@ from weakref import WeakKeyDictionary, WeakSet, WeakValueDictionary
 
 import msgspec
 
-from p2pkit.core._inspect import get_annotations
+from p2pkit.introspection.type_hints import get_annotations
 
 ReduceTuple = tuple[Any, ...]
 """What ``__reduce__`` returns."""

@@ -7,10 +7,10 @@ from typing import Any
 
 import msgspec
 
-from p2pkit.core._inspect import signature
-from p2pkit.core._named_values import names_in
-from p2pkit.core._sources import source_of
-from p2pkit.core._user_code import variables_of
+from p2pkit.introspection.named_values import names_in
+from p2pkit.introspection.sources import source_of
+from p2pkit.introspection.type_hints import signature
+from p2pkit.introspection.user_code import variables_of
 from p2pkit.pickling import recipes
 from p2pkit.pickling.pickler import (
     REMEDY,

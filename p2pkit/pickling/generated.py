@@ -7,7 +7,7 @@ import hashlib
 import sys
 
 from p2pkit.core import ClusterError
-from p2pkit.core._user_code import variables_of
+from p2pkit.introspection.user_code import variables_of
 
 
 def descriptors() -> dict[str, bytes]:

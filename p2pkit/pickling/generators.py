@@ -12,7 +12,7 @@ import sys
 from collections.abc import Collection, Iterator
 from typing import Any
 
-from p2pkit.core._user_code import variables_of
+from p2pkit.introspection.user_code import variables_of
 from p2pkit.pickling import statements
 
 _GLOBAL_GENERATORS = {"random": "_inst", "numpy.random.mtrand": "_rand"}

@@ -18,7 +18,7 @@ from types import FrameType
 from typing import IO, Any
 from urllib.parse import unquote, urlsplit
 
-from p2pkit.core._user_code import (
+from p2pkit.introspection.user_code import (
     LIBRARY_DIRS,
     is_cloned_file,
     is_reading_metadata,

@@ -15,7 +15,7 @@ from importlib.util import resolve_name
 from types import FunctionType, ModuleType
 from typing import Any, NamedTuple
 
-from p2pkit.core._user_code import variables_of
+from p2pkit.introspection.user_code import variables_of
 
 _RANDOM_MODULES = ("random.", "secrets.", "numpy.random.")
 _PER_PROCESS_CALLS = frozenset({

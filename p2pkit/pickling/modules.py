@@ -17,13 +17,13 @@ from pathlib import Path
 from types import CodeType, FunctionType, ModuleType
 from typing import Any, NoReturn
 
-from p2pkit.core._user_code import (
+from p2pkit.introspection.functions import nested_code
+from p2pkit.introspection.user_code import (
     copied_modules,
     is_user_file,
     is_user_module,
     variables_of,
 )
-from p2pkit.core.task_methods import nested_code
 
 _process_id = uuid.uuid4().hex
 

@@ -23,7 +23,7 @@ from types import (
 )
 from typing import Any
 
-from p2pkit.core._attributes import SCALARS
+from p2pkit.introspection.attributes import SCALARS
 from p2pkit.pickling import generators, interpreter, resources
 
 

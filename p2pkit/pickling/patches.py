@@ -18,8 +18,8 @@ from typing import Any
 
 import msgspec
 
-from p2pkit.core._user_code import is_user_module, variables_of
-from p2pkit.observe._library_objects import digest_of
+from p2pkit.introspection.library_objects import digest_of
+from p2pkit.introspection.user_code import is_user_module, variables_of
 from p2pkit.pickling.library_state import is_per_process, is_setting
 
 MAX_ITEMS = 1_000

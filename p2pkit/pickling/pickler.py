@@ -25,12 +25,12 @@ from typing import Any
 import cloudpickle  # type: ignore[import-untyped]  # ships no types
 
 from p2pkit.core import Id
-from p2pkit.core._inspect import get_annotations
-from p2pkit.core._named_values import names_in, resolve_lazy_imports
-from p2pkit.core._sources import source_of
-from p2pkit.core._user_code import is_user_module
-from p2pkit.observe import _library_objects
-from p2pkit.observe._library_objects import is_global
+from p2pkit.introspection import library_objects
+from p2pkit.introspection.library_objects import is_global
+from p2pkit.introspection.named_values import names_in, resolve_lazy_imports
+from p2pkit.introspection.sources import source_of
+from p2pkit.introspection.type_hints import get_annotations
+from p2pkit.introspection.user_code import is_user_module
 from p2pkit.observe.values import ATOMIC_TYPES, struct_reducer
 from p2pkit.pickling import (
     classes,
@@ -381,7 +381,7 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
         if is_generator:
             self._generators.append(value)
         reducer = struct_reducer(kind)
-        if _library_objects.may_be_held(kind):
+        if library_objects.may_be_held(kind):
             if by_name := self._reduce_library_object(value):
                 return by_name
         elif reducer is None and not is_generator and not reduce_resource:
@@ -401,11 +401,11 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
             is_wanted = (
                 self._is_setup
                 or isinstance(value, (type, FunctionType))
-                or _library_objects.is_sentinel(value)
+                or library_objects.is_sentinel(value)
             )
         if not is_wanted or type(value) in self.dispatch_table:
             return None
-        return _library_objects.reduce_by_name(value, self._copy)
+        return library_objects.reduce_by_name(value, self._copy)
 
     def _copy(self, value: Any) -> bytes | _Copy:
         """Return a copy of a module's object, for a receiver that has another."""
@@ -482,8 +482,8 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
             if (id(scope), name) in self._globals:
                 continue
             self._globals.add((id(scope), name))
-            if place := _library_objects.find_collection(name, scope[name]):
-                share = _library_objects.share_collection
+            if place := library_objects.find_collection(name, scope[name]):
+                share = library_objects.share_collection
                 self._pending.append(Call(share, function, name, *place))
 
     def _reduce_module(self, module: ModuleType) -> Any:

@@ -15,8 +15,8 @@ from types import CodeType, FunctionType, ModuleType
 from typing import Any, NamedTuple
 
 from p2pkit.core import ClusterError
-from p2pkit.core._sources import source_of
-from p2pkit.core._user_code import is_user_module, variables_of
+from p2pkit.introspection.sources import source_of
+from p2pkit.introspection.user_code import is_user_module, variables_of
 from p2pkit.pickling import statements
 from p2pkit.pickling.statements import Statements
 

@@ -12,8 +12,8 @@ from functools import lru_cache
 from types import CodeType, ModuleType
 from typing import Any, NamedTuple
 
-from p2pkit.core import _sources
-from p2pkit.core._user_code import variables_of
+from p2pkit.introspection import sources
+from p2pkit.introspection.user_code import variables_of
 
 
 class Statements(NamedTuple):
@@ -50,7 +50,7 @@ class Statements(NamedTuple):
 
 def top_level(module: str) -> list[ast.stmt]:
     """Return the statements that a module has run; none if its source is lost."""
-    return parse(_sources.source_of(module) or b"")
+    return parse(sources.source_of(module) or b"")
 
 
 @lru_cache(maxsize=64)
@@ -107,7 +107,7 @@ def run(
     Variables that the copy had before keep their values, which are the sender's.
     """
     scope = vars(module)
-    _sources.remember(module.__name__, code.co_filename, source)  # to pass it on
+    sources.remember(module.__name__, code.co_filename, source)  # to pass it on
     scope.update(inputs)
     before = dict(scope)
     exec(code, scope)

@@ -5,7 +5,7 @@ from collections import defaultdict
 from types import FunctionType, ModuleType
 from typing import Any
 
-from p2pkit.core._user_code import is_user_module
+from p2pkit.introspection.user_code import is_user_module
 from p2pkit.pickling import modules
 from p2pkit.pickling.unpickling import Call
 

@@ -8,7 +8,7 @@ from typing import Any
 
 import msgspec
 
-from p2pkit.core._inspect import aliased, substituted
+from p2pkit.introspection.type_hints import aliased, substituted
 from p2pkit.pickling import classes
 
 LRU_CACHE_TYPE = type(functools.cache(int))

@@ -9,9 +9,10 @@ from dataclasses import dataclass
 from typing import Any, Literal
 
 from p2pkit.cluster.backends.arguments import alternatives, type_hint
-from p2pkit.core import LocalProtocolError, Protocol, _inspect, brief
+from p2pkit.core import LocalProtocolError, Protocol, brief
 from p2pkit.core.context import public_methods
 from p2pkit.core.description import Actor, Call, Description, Script, Stage
+from p2pkit.introspection import type_hints
 
 TYPES: dict[Any, str] = {
     str: "text", bytes: "text", int: "integer", float: "number", bool: "boolean",
@@ -138,7 +139,7 @@ def _action(
         reason = f"{kind.__name__} declares the action {name!r} but has no such method"
         raise LocalProtocolError(reason)
     parameters = []
-    signature = list(_inspect.signature(function).parameters.values())
+    signature = list(type_hints.signature(function).parameters.values())
     for argument in signature[1:]:
         annotation = _annotation(function, argument) or untyped
         parameter = Parameter(argument.name, annotation, argument.default)

@@ -30,9 +30,6 @@ from p2pkit.core import (
     TransportError,
     format_address,
 )
-from p2pkit.core._attributes import note_initial_attributes
-from p2pkit.core._field_errors import encoder_of
-from p2pkit.core._own_settings import own_settings
 from p2pkit.core.addresses import OUTSIDE_CLUSTER, require_confined
 from p2pkit.core.driver import (
     MAX_DATAGRAM_BYTES,
@@ -49,11 +46,14 @@ from p2pkit.core.driver import (
     infrequent_gc,
 )
 from p2pkit.core.errors import brief
+from p2pkit.core.field_errors import encoder_of
 from p2pkit.core.hashing import stable_hash
 from p2pkit.faults import Constant, Link, Packet, Plan, flip_one_bit
 from p2pkit.faults.model import DISCARDED
 from p2pkit.faults.retransmission import Retransmitter
-from p2pkit.sim import _interrupts
+from p2pkit.introspection.attributes import note_initial_attributes
+from p2pkit.introspection.own_settings import own_settings
+from p2pkit.sim import interrupts
 from p2pkit.sim.storms import StormGuard
 
 DATAGRAM_OVERHEAD_BYTES = 700
@@ -124,8 +124,8 @@ class Simulation:
         self.is_running = False
         self._storms = StormGuard()
         self._cut_short_s = inf  # when a second Ctrl-C first ended a node's code
-        self._node_code: _interrupts.NodeCode | None = None  # while it runs
-        self._observer: _interrupts.Observer | None = None
+        self._node_code: interrupts.NodeCode | None = None  # while it runs
+        self._observer: interrupts.Observer | None = None
 
     def add(
         self,
@@ -176,7 +176,7 @@ class Simulation:
         Returns whether it held within `limit_s` seconds of virtual time.
         """
         until_s = self.scheduler.now_s + limit_s
-        with _interrupts.deferred(self):
+        with interrupts.deferred(self):
             while not condition():
                 if not self._run(until_s, most=1):
                     self.scheduler.now_s = until_s
@@ -248,7 +248,7 @@ class Simulation:
 
     def _run_batches(self, until_s: float, is_done: Callable[[], bool]) -> None:
         """Run until `until_s` or `is_done`, with `between_batches` between batches."""
-        with _interrupts.deferred(self), infrequent_gc():
+        with interrupts.deferred(self), infrequent_gc():
             while not is_done():
                 if not (events := self._run(until_s, BATCH_EVENTS)):
                     # Another caller may have advanced time during `between_batches`.
@@ -269,10 +269,10 @@ class Simulation:
         scheduler = self.scheduler
         while True:  # again only if Ctrl-C stopped it before the first event
             scheduler.is_stopping = False
-            _interrupts.checkpoint(self)
+            interrupts.checkpoint(self)
             self.is_running = True
             try:
-                with _interrupts.NodeCode(self):
+                with interrupts.NodeCode(self):
                     events = scheduler.run(until_s, most)
             finally:
                 self.is_running = False

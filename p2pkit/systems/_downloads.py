@@ -13,7 +13,7 @@ from unicodedata import normalize
 from pathvalidate import sanitize_filename
 
 from p2pkit.core import LocalProtocolError
-from p2pkit.core._files import LOCK_SUFFIX, file_lock
+from p2pkit.runtime.files import LOCK_SUFFIX, file_lock
 
 MAX_NAME_BYTES = 255
 """The longest name that file systems accept."""

@@ -7,9 +7,9 @@ from itertools import accumulate, pairwise
 from typing import Any, NamedTuple
 
 from p2pkit.core import Counters, LocalProtocolError, Record
-from p2pkit.core._guests import refuse_guest
 from p2pkit.core.trace import Trace
 from p2pkit.observe.frames import Film, MessageTransit
+from p2pkit.observe.guests import refuse_guest
 from p2pkit.observe.paths import news_of
 from p2pkit.view.model.layout import overlay_of
 from p2pkit.view.model.picture import MEASURES, measure_nodes

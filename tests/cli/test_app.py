@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from p2pkit._addons import EXPERIMENTS, bundled_targets
+from p2pkit.addons import EXPERIMENTS, bundled_targets
 from p2pkit.cli.node import require_loopback
 from p2pkit.core import LocalProtocolError
 from p2pkit.protocols import PROTOCOLS

@@ -14,7 +14,7 @@ from p2pkit.core import (
     Protocol,
     Request,
     Settings,
-    _iterators,
+    iterators,
 )
 
 
@@ -91,8 +91,8 @@ def test_a_loop_needs_only_the_await(node):
 
 @pytest.mark.parametrize("verb", ["count", "grow"])
 def test_an_endless_iterator_is_refused_without_a_crash(node, verb, monkeypatch):
-    monkeypatch.setattr(_iterators, "MAX_ITEMS", 1000)
-    monkeypatch.setattr(_iterators, "MAX_BYTES", 1 << 20)
+    monkeypatch.setattr(iterators, "MAX_ITEMS", 1000)
+    monkeypatch.setattr(iterators, "MAX_BYTES", 1 << 20)
 
     with pytest.raises(LocalProtocolError, match=f"{verb} .* 1,000 items or 1 MiB"):
         getattr(node, verb)()

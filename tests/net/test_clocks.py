@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from p2pkit.net import _clocks
+from p2pkit.net import clocks
 
 
 class Machine:
@@ -27,7 +27,7 @@ class Machine:
 @pytest.fixture
 def machine(monkeypatch):
     machine = Machine()
-    monkeypatch.setattr(_clocks, "time", SimpleNamespace(time=machine.wall_clock))
+    monkeypatch.setattr(clocks, "time", SimpleNamespace(time=machine.wall_clock))
     return machine
 
 
@@ -35,13 +35,13 @@ def machine(monkeypatch):
 def test_the_epoch_is_exact(machine, stalls):
     machine.stalls_s = [0.008] * stalls
 
-    epoch_s = _clocks.Epoch(machine.clock).read_s()
+    epoch_s = clocks.Epoch(machine.clock).read_s()
 
     assert epoch_s == pytest.approx(machine.epoch_s, abs=1e-4)
 
 
 def test_the_epoch_changes_only_when_the_wall_clock_steps(machine):
-    epoch = _clocks.Epoch(machine.clock)
+    epoch = clocks.Epoch(machine.clock)
     first_s = epoch.read_s()
     machine.now_s += 5.01
     machine.epoch_s += 0.001

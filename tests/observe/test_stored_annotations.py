@@ -12,8 +12,8 @@ from p2pkit import Cluster
 from p2pkit.core import Message, MsgpackCodec, Protocol
 from p2pkit.core.canonical import canonical
 from p2pkit.observe._old_runs import LegacyReader, decode
-from p2pkit.observe._stored_values import has_unread
 from p2pkit.observe.calls import Call
+from p2pkit.observe.stored_values import has_unread
 
 if TYPE_CHECKING:
     from decimal import Decimal

@@ -12,7 +12,7 @@ import pytest
 from p2pkit import Cluster
 from p2pkit.core import ClusterError, Event, Id, Message, MsgpackCodec, Protocol
 from p2pkit.observe import Kept
-from p2pkit.observe._stored_values import Unread, dump, load
+from p2pkit.observe.stored_values import Unread, dump, load
 from tests.observe.old_runs import old_history
 
 BACKENDS = [

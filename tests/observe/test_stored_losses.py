@@ -26,9 +26,9 @@ from p2pkit.core.canonical import canonical
 from p2pkit.harness.checkers.history import converges
 from p2pkit.harness.trials.results import Case
 from p2pkit.observe import Kept, ring, run_folder
-from p2pkit.observe._stored_values import Unread, as_json, dump, has_unread, load
 from p2pkit.observe.calls import Call, brief
 from p2pkit.observe.capture import packets
+from p2pkit.observe.stored_values import Unread, as_json, dump, has_unread, load
 from p2pkit.protocols import Chord, Kademlia
 from tests.harness.quorum import Quorum
 from tests.observe.old_runs import old_history, old_run

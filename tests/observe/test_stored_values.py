@@ -17,8 +17,8 @@ import pytest
 import p2pkit
 from p2pkit.core import Contact, Delivered, Event, Id, Joined, Operation, brief
 from p2pkit.core.canonical import canonical
-from p2pkit.observe._stored_values import Unread, dump, has_unread, load, subclasses
 from p2pkit.observe.calls import Call
+from p2pkit.observe.stored_values import Unread, dump, has_unread, load, subclasses
 from p2pkit.protocols import rumor
 from tests.observe.old_runs import old_run
 

@@ -9,9 +9,9 @@ import zipfile
 import pytest
 
 from p2pkit import Cluster, __version__
-from p2pkit._origin import commit
 from p2pkit.classroom.lab_files import Course, release
 from p2pkit.protocols import Kademlia
+from p2pkit.runtime.origin import commit
 from tests.package.environments import commit_all, git, run
 from tests.repository import tree
 
@@ -24,7 +24,7 @@ def sources(tmp_path):
     """The files that `commit` reads, in a folder that is no repository yet."""
     folder = tmp_path / "sources"
     (folder / "p2pkit").mkdir(parents=True)
-    for name in ("pyproject.toml", ".gitattributes", "p2pkit/_origin.py"):
+    for name in ("pyproject.toml", ".gitattributes", "p2pkit/runtime/origin.py"):
         shutil.copy(tree.ROOT / name, folder / name)
     (folder / "p2pkit/_commit.txt").write_text("$Format:%H$\n")
     return folder
@@ -40,7 +40,7 @@ def head(sources):
     ("written", "suffix"),
     [
         ("class.csv", ""),
-        ("p2pkit/_origin.py", ", modified"),
+        ("p2pkit/runtime/origin.py", ", modified"),
         (".gitattributes", ", modified"),
         ("p2pkit/n\N{LATIN SMALL LETTER E WITH ACUTE}w.py", ", modified"),
     ],

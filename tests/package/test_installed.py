@@ -10,7 +10,7 @@ from urllib.request import urlopen
 import pytest
 
 from p2pkit import __version__
-from p2pkit._origin import commit
+from p2pkit.runtime.origin import commit
 from tests.package.environments import (
     CONSTRAINTS,
     ENVIRONMENT,

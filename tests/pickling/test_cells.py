@@ -16,7 +16,7 @@ from tests.support.pinger import Pinger
 pytestmark = pytest.mark.sockets
 
 
-ROOT = Path(__file__).parents[3]
+ROOT = Path(__file__).parents[2]
 
 CELL = """
 import msgspec

@@ -50,7 +50,7 @@ def timeout(): return 3
 
 
 def output_of(program, folder, libraries):
-    path = os.pathsep.join([str(libraries), str(Path(__file__).parents[3])])
+    path = os.pathsep.join([str(libraries), str(Path(__file__).parents[2])])
     done = subprocess.run(
         [sys.executable, "-B", "-c", program],
         cwd=folder,

@@ -17,7 +17,7 @@ import p2pkit
 
 pytestmark = [pytest.mark.sockets, pytest.mark.slow]
 
-TEXT = (Path(__file__).parents[2] / "data" / "ordinary_programs.txt").read_text()
+TEXT = (Path(__file__).parents[1] / "data" / "ordinary_programs.txt").read_text()
 SHARED, *PROGRAMS = re.split(r"^### ", TEXT, flags=re.M)
 
 LONG = {

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from p2pkit import _addons
+from p2pkit import addons
 from p2pkit.classroom import listing
 from p2pkit.core import LocalProtocolError
 from p2pkit.harness.cli.trials import run_trials
@@ -28,7 +28,7 @@ def folder(tmp_path, monkeypatch):
     yield tmp_path
     for file in tmp_path.glob("my*.py"):
         sys.modules.pop(file.stem, None)
-    _addons._installed_entry_points.cache_clear()
+    addons._installed_entry_points.cache_clear()
 
 
 def install(folder, package, line):
@@ -37,7 +37,7 @@ def install(folder, package, line):
     (info / "METADATA").write_text(f"Name: {package}\n")
     (info / "entry_points.txt").write_text(f"[p2pkit.protocols]\n{line}\n")
     sys.path.insert(0, str(folder))
-    _addons._installed_entry_points.cache_clear()
+    addons._installed_entry_points.cache_clear()
 
 
 @pytest.mark.parametrize("name", PROTOCOLS)

@@ -13,7 +13,8 @@ PACKAGE = ROOT / "p2pkit"
 TESTS = ROOT / "tests"
 KIT = (
     "core", "sim", "net", "faults", "protocols", "attacks", "observe", "cluster",
-    "calls", "scenes", "view", "cli", "textbook", "pickling",
+    "calls", "scenes", "view", "cli", "textbook", "pickling", "introspection",
+    "proxies", "runtime",
 )  # fmt: skip
 
 

@@ -8,7 +8,7 @@ import pytest
 from p2pkit import Cluster
 from p2pkit.core import LabError
 from p2pkit.harness.cli.trials import replay_report, run_trials
-from p2pkit.harness.reports import _replay, evidence
+from p2pkit.harness.reports import evidence, replay
 from p2pkit.textbook.chord import Chord, hash_of
 
 TRIAL = """
@@ -64,7 +64,7 @@ def test_a_report_is_replayed_on_its_addresses(tmp_path, capsys, monkeypatch):
     assert "did not follow the report" in capsys.readouterr().out
 
     text = page.read_text("utf-8")
-    page.write_text(text.replace(_replay.BEGIN, _replay.BEGIN + "x"), "utf-8")
+    page.write_text(text.replace(replay.BEGIN, replay.BEGIN + "x"), "utf-8")
     with pytest.raises(LabError, match="is damaged"):
         replay_report(write_trial(tmp_path), None, page)
 

@@ -15,9 +15,9 @@ import msgspec
 from p2pkit.classroom.published import Row, experiment
 from p2pkit.cli.guard import FAILED, fail, say, warn
 from p2pkit.core import LabError
-from p2pkit.core._files import save_file
-from p2pkit.core._inspect import signature
 from p2pkit.core.libraries import install_line, load
+from p2pkit.introspection.type_hints import signature
+from p2pkit.runtime.files import save_file
 
 COLUMNS = (23, 20, 11, 22, 4)
 """Column widths: quantity, measured, published, tolerance, verdict. Source is last."""

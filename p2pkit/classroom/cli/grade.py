@@ -229,7 +229,7 @@ def _downloads(
 def _lock(out: Path, context: typer.Context) -> None:
     """Hold the output folder until the command ends, as it reads the ledger once."""
     from p2pkit.core import LabError
-    from p2pkit.core._files import LOCK_SUFFIX, file_lock
+    from p2pkit.runtime.files import LOCK_SUFFIX, file_lock
 
     prepare_output(out)
     reason = f"another p2pkit grade is using {out}: wait for it, or stop it"

@@ -157,7 +157,7 @@ def release(
             advance(recipient)
     say(f"{pluralize(len(students), 'student')} in {target}")
     if archive:
-        from p2pkit.core._files import save_file
+        from p2pkit.runtime.files import save_file
 
         sheet = group.sheets.get(chosen[0], group.roster)
         save_file(archive, handout_zip(target, chosen, sheet))
@@ -196,7 +196,7 @@ def similar(
     from p2pkit.classroom.grading.comparison import compare
     from p2pkit.classroom.lab_files import released
     from p2pkit.classroom.labs.wording import pluralize
-    from p2pkit.core._files import save_file
+    from p2pkit.runtime.files import save_file
 
     settings = settings_of(
         settings_file, course=course, out=out, roster=roster, column=column, names=names

@@ -60,7 +60,7 @@ def paper(
         sheets_html,
     )
     from p2pkit.classroom.paper.topics import TOPICS, require_topic
-    from p2pkit.core._files import save_file
+    from p2pkit.runtime.files import save_file
 
     if not TEST_NAME.fullmatch(test):
         fail(f"cannot name a test {test!r}: use at most 40 letters, digits, - and _")

@@ -51,7 +51,7 @@ def table_options(
 
 def remember(options: Mapping[str, Path | str | bool], out: Path) -> None:
     """Store the options for tables; what the settings name is never remembered."""
-    from p2pkit.core._files import replace_file
+    from p2pkit.runtime.files import replace_file
 
     home = out.resolve().parent  # a copy of this folder must use its own tables
     for name, file in MEMOS.items():

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any
 from p2pkit.cluster import Cluster
 from p2pkit.core import Address, Crashed, InvariantViolated, PeerUnreachable, Record
 from p2pkit.core.driver import Tally, seeded
-from p2pkit.core.libraries import load, notebook_shell
+from p2pkit.core.libraries import load
 from p2pkit.core.trace import kept, select
 from p2pkit.faults import Constant, Link, Plan
 from p2pkit.harness.support.worker_processes import map_parallel
@@ -34,6 +34,7 @@ from p2pkit.observe.check import closest
 from p2pkit.observe.paths import operations
 from p2pkit.pickling.packing import Packer
 from p2pkit.protocols import Kademlia
+from p2pkit.runtime.notebooks import notebook_shell
 from p2pkit.sim import Simulation
 
 if TYPE_CHECKING:

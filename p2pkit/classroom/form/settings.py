@@ -10,8 +10,8 @@ from typing import Any
 
 from p2pkit.classroom.form.text_file import TextFile
 from p2pkit.core import LabError
-from p2pkit.core._files import normalize_newlines
 from p2pkit.core.libraries import load
+from p2pkit.runtime.files import normalize_newlines
 
 Key = tuple[str, ...]
 """The parts of a dotted key."""

@@ -11,7 +11,7 @@ from tempfile import TemporaryDirectory
 
 from p2pkit.classroom.lab_files.tables import unicode_text
 from p2pkit.core import LabError
-from p2pkit.core._files import replace_file
+from p2pkit.runtime.files import replace_file
 
 BOM = "\ufeff"
 

@@ -12,8 +12,8 @@ from p2pkit.classroom.form.page import LabPage, StudentPage
 from p2pkit.classroom.grading.settings import FILE
 from p2pkit.classroom.widgets.output import column, html_widget
 from p2pkit.core import LabError
-from p2pkit.core._files import user_path
 from p2pkit.core.libraries import load
+from p2pkit.runtime.files import user_path
 from p2pkit.view.frontends.comms import skip_cell_hooks
 
 UNSAVED = "A field below is not saved. Correct it, or press Reload to discard it."

@@ -32,8 +32,8 @@ from p2pkit.classroom.lab_files.release import Course
 from p2pkit.classroom.sandbox.sandbox import SandboxUnavailable
 from p2pkit.cluster.backends.supervisor import raise_file_limit
 from p2pkit.core import LabError
-from p2pkit.core._debuggers import undebugged_children
 from p2pkit.harness.support.worker_processes import safe_path
+from p2pkit.runtime.debuggers import undebugged_children
 
 SLOW_TO_LOAD = ("nbformat", "p2pkit.sim", "p2pkit.net")
 """Modules that grading imports lazily; preloaded once for all submissions."""

@@ -19,7 +19,7 @@ from p2pkit.classroom.lab_files import Course, export, module_text
 from p2pkit.classroom.lab_files.verify import read_wrong
 from p2pkit.classroom.labs import find
 from p2pkit.core import LabError
-from p2pkit.core._files import user_path
+from p2pkit.runtime.files import user_path
 
 if TYPE_CHECKING:
     import pandas as pd

@@ -12,7 +12,7 @@ import msgspec
 from p2pkit.classroom.grading.gradebook import Grade
 from p2pkit.classroom.grading.results import Result, decode_results
 from p2pkit.core import LabError
-from p2pkit.core._files import replace_file
+from p2pkit.runtime.files import replace_file
 
 
 class _Given(msgspec.Struct, frozen=True):

@@ -35,7 +35,7 @@ from p2pkit.classroom.grading.results import (
 )
 from p2pkit.classroom.grading.settings import Pairs
 from p2pkit.core import LabError
-from p2pkit.core._files import replace_file
+from p2pkit.runtime.files import replace_file
 
 VERSION = 3
 

@@ -13,8 +13,8 @@ from typing import Any
 import msgspec
 
 from p2pkit.core import LabError
-from p2pkit.core._files import decode_text
 from p2pkit.core.libraries import load
+from p2pkit.runtime.files import decode_text
 
 MAX_BYTES = 64 << 20
 """Maximum file size; 1,000 times a typical notebook, to allow for huge outputs."""

@@ -28,7 +28,7 @@ from p2pkit.classroom.grading.results import encode_result, without_points
 from p2pkit.classroom.grading.review import review_html, review_json
 from p2pkit.classroom.labs.lab import in_order
 from p2pkit.core import LabError
-from p2pkit.core._files import replace_file
+from p2pkit.runtime.files import replace_file
 
 PAUSE_FACTOR = 20
 """Pause between rewrites of the tables, as a multiple of the last write's time."""

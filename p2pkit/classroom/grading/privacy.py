@@ -7,7 +7,7 @@ import tempfile
 from contextlib import suppress
 from pathlib import Path
 
-from p2pkit.core._files import replace_file
+from p2pkit.runtime.files import replace_file
 
 MARKER = ".p2pkit-permissions"
 """A folder that has this file was made private once, so any access is on purpose."""

@@ -15,7 +15,7 @@ from p2pkit.classroom.grading.platforms import Platform
 from p2pkit.classroom.lab_files.rosters import STUDENT
 from p2pkit.classroom.lab_files.tables import text_of
 from p2pkit.core import LabError
-from p2pkit.core._files import user_path
+from p2pkit.runtime.files import user_path
 
 FILE = Path("course.toml")
 """The default settings file, in the current folder."""

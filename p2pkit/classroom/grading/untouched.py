@@ -15,7 +15,7 @@ from p2pkit.classroom.lab_files.release import (
     mark_of,
     names_in,
 )
-from p2pkit.core._files import decode_text
+from p2pkit.runtime.files import decode_text
 
 
 class _SavedCell(msgspec.Struct):

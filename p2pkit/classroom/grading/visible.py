@@ -28,8 +28,8 @@ from p2pkit.classroom.grading.notebooks import Unreadable, content
 from p2pkit.classroom.lab_files.release import copy_package
 from p2pkit.classroom.labs.check_report import NO_PICTURES
 from p2pkit.cluster.processes import private
-from p2pkit.core._debuggers import undebugged_children
 from p2pkit.core.libraries import load
+from p2pkit.runtime.debuggers import undebugged_children
 
 TIMEOUT_S = 180.0
 

@@ -12,8 +12,8 @@ from pathlib import Path
 from typing import Any
 
 from p2pkit.core import LabError
-from p2pkit.core._files import decode_text, normalize_newlines
 from p2pkit.core.libraries import load
+from p2pkit.runtime.files import decode_text, normalize_newlines
 
 Rows = list[list[str]]
 

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from p2pkit.classroom.lectures.hidden_cells import with_hidden_answers
-from p2pkit.core._files import replace_file
+from p2pkit.runtime.files import replace_file
 
 PARTS = {
     "Introduction": ("00_start_here", "01_what_is_p2p", "02_reading_the_overlay"),

@@ -18,7 +18,8 @@ from typing import Any
 
 from p2pkit.classroom.listing import Listing
 from p2pkit.core import LabError
-from p2pkit.core.libraries import ipython_shell, load
+from p2pkit.core.libraries import load
+from p2pkit.runtime.notebooks import ipython_shell
 
 _METADATA_KEY = "p2pkit_hidden_source"
 _IMPORT = "from p2pkit.classroom import run_hidden"

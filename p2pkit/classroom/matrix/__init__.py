@@ -10,7 +10,7 @@ from functools import cache
 from itertools import chain, product
 from statistics import fmean
 
-from p2pkit._addons import ATTACK_MATRIX, load_all
+from p2pkit.addons import ATTACK_MATRIX, load_all
 from p2pkit.classroom.matrix import dht, groups
 from p2pkit.classroom.matrix.drawing import heat_map
 from p2pkit.classroom.matrix.model import Attack, Cell, Outcome

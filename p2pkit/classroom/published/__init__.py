@@ -12,7 +12,7 @@ from statistics import fmean, stdev
 from types import SimpleNamespace
 from typing import Any
 
-from p2pkit import _addons
+from p2pkit import addons
 from p2pkit.core import LabError
 
 STANDARD_ERRORS = 2.0
@@ -158,11 +158,11 @@ def experiment(name: str) -> Callable[..., Iterable[Row]]:
 
     Raises `LabError` for an unknown name.
     """
-    known = _addons.names(_addons.EXPERIMENTS)
+    known = addons.names(addons.EXPERIMENTS)
     if name not in known:
         reason = f"no experiment is called {name!r}; there are {', '.join(known)}"
         raise LabError(reason)
-    rows: Callable[..., Iterable[Row]] = _addons.load(_addons.EXPERIMENTS, name).rows
+    rows: Callable[..., Iterable[Row]] = addons.load(addons.EXPERIMENTS, name).rows
     return rows
 
 

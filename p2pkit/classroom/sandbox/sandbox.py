@@ -25,15 +25,15 @@ from p2pkit.classroom.sandbox.child import Cell
 from p2pkit.classroom.sandbox.isolation import MIB, Allowance, Limits, UsageAccount
 from p2pkit.classroom.sandbox.own_time import ChildSocket, family_cpu_s
 from p2pkit.core import Address, LabError, Protocol, RemoteProtocolError, Timer
-from p2pkit.core._debuggers import undebugged_children
 from p2pkit.core.context import StreamContext
 from p2pkit.core.driver import signal_name
-from p2pkit.harness.scenarios._base_class import spec_of
+from p2pkit.harness.scenarios.base_class import spec_of
 from p2pkit.harness.scenarios.plain_values import as_returned
 from p2pkit.harness.scenarios.scenario import ProtocolSpec
 from p2pkit.harness.scenarios.student_errors import NeverEnds, NotWritten, StudentError
 from p2pkit.harness.scenarios.student_protocol import Examined, with_face
 from p2pkit.net.node import NetContext
+from p2pkit.runtime.debuggers import undebugged_children
 
 TOTAL_MEMORY_BYTES = 1024 * MIB
 """Memory budget of all children together; each still gets `MIN_MEMORY_BYTES`."""

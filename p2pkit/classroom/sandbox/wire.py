@@ -13,7 +13,7 @@ from typing import Annotated
 import msgspec
 from msgspec import Meta
 
-from p2pkit.core._proxies.effects import (
+from p2pkit.proxies.effects import (
     Closed,
     Data,
     Effect,
@@ -26,7 +26,7 @@ from p2pkit.core._proxies.effects import (
     TimerCanceled,
     TimerSet,
 )
-from p2pkit.core._proxies.values import (
+from p2pkit.proxies.values import (
     MAX_DEPTH,
     NotSerializable,
     dump,

@@ -11,8 +11,8 @@ from typing import Any
 
 from p2pkit.classroom.experiments import report_progress
 from p2pkit.classroom.widgets import output
-from p2pkit.core import _inspect
 from p2pkit.core.libraries import load
+from p2pkit.introspection import type_hints
 
 Position = tuple[int, ...]
 """For each slider, the index of its value."""
@@ -270,7 +270,7 @@ def _meaning(ax: Any) -> list[object]:
 
 
 def _start(draw: Callable[..., object], sliders: dict[str, list[Any]]) -> Position:
-    signature = _inspect.signature(draw)
+    signature = type_hints.signature(draw)
     if not sliders:
         reason = "Explore needs a slider; pass its values, such as k=[2, 4, 8]"
         raise ValueError(reason)

@@ -20,7 +20,8 @@ from urllib.parse import quote, unquote
 from uuid import uuid4
 
 from p2pkit.classroom.pictures.diagrams import Diagram
-from p2pkit.core.libraries import load, notebook_shell
+from p2pkit.core.libraries import load
+from p2pkit.runtime.notebooks import notebook_shell
 from p2pkit.view.frontends.autosave import FOLDER_ENV_VAR, StillSaver, log_work
 from p2pkit.view.frontends.comms import skip_cell_hooks
 from p2pkit.view.frontends.detection import has_front_end

@@ -24,12 +24,12 @@ from p2pkit.core import (
     Contact,
     Id,
     LocalProtocolError,
-    _inspect,
     brief,
     format_address,
     parse_address,
 )
-from p2pkit.core._notebook_errors import diagnosed
+from p2pkit.introspection import type_hints
+from p2pkit.runtime.notebook_errors import diagnosed
 
 FindNode = Callable[[Any], Contact | None]
 """Returns the node that a handle, name, index or address refers to, if there is one."""
@@ -90,7 +90,7 @@ class Method:
     """The parameters of a method; `has_self` is whether to skip the first."""
 
     def __init__(self, function: Callable[..., Any], has_self: bool = True) -> None:
-        signature = _inspect.signature(function)
+        signature = type_hints.signature(function)
         self.name = getattr(function, "__name__", "the method")
         self.parameters = [
             parameter.replace(annotation=type_hint(function, parameter.annotation))
@@ -130,7 +130,7 @@ class Method:
         if self._is_strict:
             return
         for other in filter(inspect.isfunction, others):
-            for parameter in _inspect.signature(other).parameters.values():
+            for parameter in type_hints.signature(other).parameters.values():
                 if parameter.annotation is parameter.empty:
                     self._keeps_text.add(parameter.name)
 
@@ -278,7 +278,7 @@ class _Converter(NamedTuple):
             choices = get_args(hint)
             choice = choices[choices.index(value)]
             return choice if self.is_strict else value
-        if inner := _inspect.aliased(hint):
+        if inner := type_hints.aliased(hint):
             return self.convert(inner, value)  # a NewType or an alias
         if _is_collection(kind):
             return self._collection(kind, get_args(hint), value)

@@ -43,9 +43,9 @@ from p2pkit.core import (
     Targets,
     TransportError,
 )
-from p2pkit.core._iterators import collect
 from p2pkit.core.context import done
 from p2pkit.core.errors import about_dead_node
+from p2pkit.core.iterators import collect
 from p2pkit.core.state import details_of, state_of
 from p2pkit.faults import Link, NetworkModel, Plan, Rule
 from p2pkit.faults.nat import Home, Internet

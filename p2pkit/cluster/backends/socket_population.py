@@ -11,7 +11,7 @@ from p2pkit.cluster.backends.population import Population
 from p2pkit.core import Address, ClusterError, Counters
 from p2pkit.core.errors import os_errors_as
 from p2pkit.net import Network
-from p2pkit.net._clocks import wall_offset_s
+from p2pkit.net.clocks import wall_offset_s
 from p2pkit.net.node import WireCount
 from p2pkit.observe.capture.tap import HostTap, TapFile, TapReport
 

@@ -28,11 +28,11 @@ from p2pkit.core import (
     RequestTimeout,
     Tap,
 )
-from p2pkit.core._waits import wait_in_slices
 from p2pkit.core.driver import NodeTimer
 from p2pkit.faults import Plan
 from p2pkit.observe.values import copied
-from p2pkit.sim import Simulation, _interrupts
+from p2pkit.runtime.waits import wait_in_slices
+from p2pkit.sim import Simulation, interrupts
 from p2pkit.sim.simulation import DEFAULT_LINK
 
 MAX_CONCURRENT = 4096
@@ -156,12 +156,12 @@ class VirtualCarrier:
         )
 
     def begin(self, host: int, command: str, *args: Any) -> Future[Any]:
-        with _interrupts.deferred(self.simulation), self.lock:
+        with interrupts.deferred(self.simulation), self.lock:
             if command in MUTATING_COMMANDS:
                 self._mark_changed()
             if command in _ENDS_LOOP:
                 self._leave_idle_loop()
-            with _interrupts.NodeCode(self.simulation):
+            with interrupts.NodeCode(self.simulation):
                 operation = self._population.do(command, *args)
             if command in _ENDS_LOOP:
                 self._waits = 0
@@ -177,7 +177,7 @@ class VirtualCarrier:
         return [0]
 
     def wait(self, futures: Iterable[Future[Any]], timeout_s: float) -> bool:
-        with _interrupts.deferred(self.simulation), self.lock:
+        with interrupts.deferred(self.simulation), self.lock:
             is_paced = self._waits >= _UNPACED_WAITS and not self._is_listening
             publish = self._publish_if_due if is_paced else self._publish
             self._restart_ticker(publish)
@@ -194,14 +194,14 @@ class VirtualCarrier:
         if (thread := self._deferring_thread) is None:
             return
         if is_urgent or thread == get_ident() or time.monotonic() >= self._frame_due_s:
-            with _interrupts.deferred(self.simulation), self.lock:
+            with interrupts.deferred(self.simulation), self.lock:
                 self._publish()
 
     def now(self) -> float:
         return self.simulation.scheduler.now_s
 
     def advance(self, seconds: float) -> None:
-        with _interrupts.deferred(self.simulation), self.lock:
+        with interrupts.deferred(self.simulation), self.lock:
             if self.has_only_recorders and self.now() - self._loop_began_s > _UNPACED_S:
                 self._advance_idle_loop(seconds)
             else:
@@ -209,7 +209,7 @@ class VirtualCarrier:
                 self._publish(rest=True)
 
     def step(self) -> None:
-        with _interrupts.deferred(self.simulation), self.lock:
+        with interrupts.deferred(self.simulation), self.lock:
             self._advance_clock(STEP_S)
 
     def open_socket(self, family: int, kind: int, proto: int) -> socket.socket:
@@ -230,7 +230,7 @@ class VirtualCarrier:
         """
         require_outside_callback(self)
         # The lock is nested, so no other thread can interleave.
-        with _interrupts.deferred(self.simulation), self.lock, self.lock:
+        with interrupts.deferred(self.simulation), self.lock, self.lock:
             self._restart_ticker(self._publish)
             driver = self.simulation
             count = DeliveryCounter(messages, driver.tap)

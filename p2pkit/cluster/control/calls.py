@@ -12,8 +12,8 @@ from p2pkit.cluster.backends.arguments import Method
 from p2pkit.cluster.backends.carrier import HostRunner
 from p2pkit.cluster.control.hosts import timeout_error
 from p2pkit.core import ClusterError, P2PError, brief
-from p2pkit.core._notebook_errors import diagnosed
 from p2pkit.core.context import is_public_method, public_methods
+from p2pkit.runtime.notebook_errors import diagnosed
 
 Call = tuple[int, str, tuple[Any, ...]]
 """Node index, method name and arguments."""

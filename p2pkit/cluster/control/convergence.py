@@ -27,12 +27,12 @@ from p2pkit.cluster.control.members import NodeRecord
 from p2pkit.cluster.control.run import ClusterRun
 from p2pkit.cluster.options import DEFAULT_TIMEOUT_S, NullProgressBar, progress
 from p2pkit.core import ClusterError, Id, Protocol, RequestTimeout, topologies
-from p2pkit.core._inspect import get_annotations
 from p2pkit.core.state import id_bits_of
+from p2pkit.introspection.type_hints import get_annotations
 from p2pkit.observe import Snapshot
-from p2pkit.observe._splits import describe_split, live_successors
 from p2pkit.observe.converged import BUCKET, edge_kinds, gaps
 from p2pkit.observe.ring import FINGER, SUCCESSOR, key_gaps
+from p2pkit.observe.splits import describe_split, live_successors
 
 if TYPE_CHECKING:
     from tqdm import tqdm

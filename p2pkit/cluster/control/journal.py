@@ -19,7 +19,7 @@ from p2pkit.cluster.backends.carrier import require_outside_callback
 from p2pkit.cluster.control.run import ClusterRun
 from p2pkit.core import ClusterError, P2PError
 from p2pkit.core.error_reports import fold_traceback
-from p2pkit.sim import Simulation, _interrupts
+from p2pkit.sim import Simulation, interrupts
 
 Owner = int | Callable[[Any], Any] | None
 """The object whose method is called: None for the cluster, an entry number for the
@@ -167,7 +167,7 @@ class Journal:
     def _undisturbed(self, run: Any) -> AbstractContextManager[None]:
         """Keep threads and Ctrl-C from separating a virtual change from its entry."""
         if run.is_virtual:
-            return _interrupts.deferred_with(self.lock, run.carrier.simulation)
+            return interrupts.deferred_with(self.lock, run.carrier.simulation)
         return nullcontext()
 
     def _append(self, entry: Entry, run: Any, result: Any) -> None:

@@ -24,8 +24,8 @@ from p2pkit.cluster.control.hosts import Hosts
 from p2pkit.cluster.telemetry.causes import SKIPPED, Due, LogEntry, LogPart, OpenStreams
 from p2pkit.core import Address, CaptureError, Event
 from p2pkit.core.driver import VIA_TIMER
-from p2pkit.core.libraries import ipython_shell
 from p2pkit.observe.epidemic import receipt_of
+from p2pkit.runtime.notebooks import ipython_shell
 
 TIME_LIMIT_S = 60.0
 """Seconds after its result within which a timer's work counts for an operation."""

@@ -54,13 +54,13 @@ from p2pkit.core import (
     Targets,
     brief,
 )
-from p2pkit.core._notebook_errors import diagnosed
 from p2pkit.core.complete_graph import Members, Others, as_others
 from p2pkit.core.driver import DropWarnings, LazyRng
 from p2pkit.faults import Rule
 from p2pkit.observe import NodeSnapshot, Snapshot, Trace, blocks
 from p2pkit.observe.calls import History
 from p2pkit.observe.snapshot import total
+from p2pkit.runtime.notebook_errors import diagnosed
 
 if TYPE_CHECKING:
     from p2pkit.cluster.machines.fleet import Fleet

@@ -20,7 +20,7 @@ import msgspec
 from p2pkit.cluster.processes.launcher import Channel, HostExit, done
 from p2pkit.cluster.processes.wire import HostStartup
 from p2pkit.core import Address, ClusterError, SpawnFailed, format_address
-from p2pkit.net._clocks import wall_offset_s
+from p2pkit.net.clocks import wall_offset_s
 from p2pkit.net.node import open_socket
 
 if TYPE_CHECKING:

@@ -21,9 +21,9 @@ from p2pkit.cluster.processes import namespaces, private
 from p2pkit.cluster.processes.keeper import die_with_parent
 from p2pkit.cluster.processes.namespaces import in_namespace, run_ip
 from p2pkit.core import P2PError, SpawnFailed
-from p2pkit.core._debuggers import undebugged_children
 from p2pkit.core.driver import command
 from p2pkit.core.errors import close_on_error
+from p2pkit.runtime.debuggers import undebugged_children
 
 SWITCH_IP = "10.77.0.254"
 SCHEDULER = f"tcp://{SWITCH_IP}:8786"

@@ -28,7 +28,7 @@ from p2pkit.core import (
     brief,
     format_address,
 )
-from p2pkit.core._field_errors import encode_hostile
+from p2pkit.core.field_errors import encode_hostile
 from p2pkit.observe.capture import ring
 from p2pkit.observe.capture.packets import import_layers
 from p2pkit.observe.capture.ring import UDP_HEADER, Follow, Outgoing

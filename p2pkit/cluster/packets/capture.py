@@ -23,9 +23,8 @@ from p2pkit.core import (
     format_address,
     validate,
 )
-from p2pkit.core._files import user_path
 from p2pkit.core.errors import close_on_error, os_errors_as
-from p2pkit.net._clocks import wall_offset_s
+from p2pkit.net.clocks import wall_offset_s
 from p2pkit.net.node import WireCount
 from p2pkit.observe.capture import pcapng, ring
 from p2pkit.observe.capture.balance import Balance, compute_balance
@@ -42,6 +41,7 @@ from p2pkit.observe.capture.packets import (
 from p2pkit.observe.capture.recording import Recording, Report
 from p2pkit.observe.capture.tap import TapReport
 from p2pkit.observe.capture.tap_merge import merge
+from p2pkit.runtime.files import user_path
 
 if TYPE_CHECKING:
     from p2pkit.cluster.control.run import ClusterRun

@@ -20,9 +20,9 @@ from p2pkit.cluster.processes.keeper import send_line
 from p2pkit.cluster.processes.private import UNSHARE, NetworkRefused
 from p2pkit.cluster.processes.wire import HostStartup, describe_exit
 from p2pkit.core import ClusterError, ControlLost
-from p2pkit.core._debuggers import undebugged_children
 from p2pkit.core.driver import command
 from p2pkit.net.node import open_socket
+from p2pkit.runtime.debuggers import undebugged_children
 
 Network = Literal["host", "private"]
 """The machine's own network, or a private network namespace for one cluster."""

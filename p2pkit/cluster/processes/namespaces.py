@@ -25,10 +25,10 @@ import msgspec
 
 from p2pkit.cluster.processes import private
 from p2pkit.core import ClusterError, P2PError, TransportError
-from p2pkit.core._debuggers import undebugged_children
 from p2pkit.core.driver import command
 from p2pkit.core.errors import os_errors_as
 from p2pkit.faults.nat import Home
+from p2pkit.runtime.debuggers import undebugged_children
 
 CURRENT_NAMESPACE = "/proc/thread-self/ns/net"
 PROBE_FLAG = "--probe"

@@ -23,9 +23,9 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from p2pkit.core import TransportError
-from p2pkit.core._debuggers import undebugged_children
 from p2pkit.core.driver import command
 from p2pkit.net.node import open_socket, require_enabled
+from p2pkit.runtime.debuggers import undebugged_children
 
 UNSHARE = "new namespaces"
 STEP_ID_MAPS = "user map"

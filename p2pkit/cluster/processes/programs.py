@@ -17,9 +17,9 @@ from typing import Any, Self
 from p2pkit.cluster.processes import keeper
 from p2pkit.cluster.processes.launcher import Launcher
 from p2pkit.core import ClusterError, RequestTimeout, SpawnFailed
-from p2pkit.core._debuggers import undebugged_children
-from p2pkit.core._waits import wait_in_slices
 from p2pkit.core.errors import os_errors_as
+from p2pkit.runtime.debuggers import undebugged_children
+from p2pkit.runtime.waits import wait_in_slices
 
 SUPERVISOR_TIMEOUT_S = 10.0
 """Timeout for the supervisor to fork or open a socket; it needs milliseconds."""

@@ -22,7 +22,7 @@ from p2pkit.core import (
     format_address,
     parse_address,
 )
-from p2pkit.core._waits import wait_for_all
+from p2pkit.runtime.waits import wait_for_all
 
 DEFAULT_PORT = 7070
 

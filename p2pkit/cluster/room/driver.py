@@ -24,13 +24,13 @@ from p2pkit.core import (
     Record,
     RemoteProtocolError,
 )
-from p2pkit.core._attributes import note_initial_attributes
-from p2pkit.core._proxies.effects import Emitted, Sent, TimerCanceled, TimerSet
-from p2pkit.core._proxies.values import NotSerializable
-from p2pkit.core._user_code import is_user_file
 from p2pkit.core.driver import VIA_TIMER, NodeTimer
 from p2pkit.core.error_reports import running_line
 from p2pkit.core.value_text import is_address
+from p2pkit.introspection.attributes import note_initial_attributes
+from p2pkit.introspection.user_code import is_user_file
+from p2pkit.proxies.effects import Emitted, Sent, TimerCanceled, TimerSet
+from p2pkit.proxies.values import NotSerializable
 
 MAX_IMMEDIATE_TIMERS = 100
 """How many timers without a delay run after one input; others go through the seat."""

@@ -28,12 +28,12 @@ from p2pkit.cluster.room.reruns import Reruns
 from p2pkit.cluster.room.values import dump_or_describe
 from p2pkit.cluster.room.worker import OwnCall, Worker
 from p2pkit.core import Address, ClusterError, Id, RequestTimeout, format_address
-from p2pkit.core._guests import NO_CLUSTER
-from p2pkit.core._waits import wait_for_all
 from p2pkit.core.async_methods import wrap_async_methods
 from p2pkit.core.context import is_public_method, public_methods
 from p2pkit.core.errors import Closing, close_on_error
-from p2pkit.core.libraries import ipython_shell
+from p2pkit.observe.guests import NO_CLUSTER
+from p2pkit.runtime.notebooks import ipython_shell
+from p2pkit.runtime.waits import wait_for_all
 
 _TIMEOUT_S = DEFAULT_TIMEOUT_S["real"]
 

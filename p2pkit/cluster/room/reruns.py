@@ -12,7 +12,7 @@ from typing import Any
 from weakref import WeakKeyDictionary
 
 from p2pkit.cluster.cells import user_variables
-from p2pkit.core.libraries import ipython_shell
+from p2pkit.runtime.notebooks import ipython_shell
 
 
 class Reruns[T]:

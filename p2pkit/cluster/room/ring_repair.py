@@ -9,8 +9,8 @@ from itertools import pairwise
 
 from p2pkit.cluster.control.joining import stated_links
 from p2pkit.cluster.control.run import ClusterRun
-from p2pkit.core._waits import wait_for_all
 from p2pkit.observe.ring import SUCCESSOR
+from p2pkit.runtime.waits import wait_for_all
 
 JOIN_WAIT_S = 5.0
 """How long one seat's bootstrap holds up the next."""

@@ -17,15 +17,15 @@ import msgspec
 
 from p2pkit.cluster.telemetry import default_drawing
 from p2pkit.core import Id, addresses, description, events
-from p2pkit.core._attributes import unpack
-from p2pkit.core._proxies.values import (
+from p2pkit.core.value_text import value_text
+from p2pkit.introspection.attributes import unpack
+from p2pkit.proxies.values import (
     Instance,
     NotSerializable,
     dump,
     load_with,
     truncate,
 )
-from p2pkit.core.value_text import value_text
 
 Classes = Mapping[str, type[Any]]
 

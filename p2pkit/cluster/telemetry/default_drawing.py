@@ -14,10 +14,10 @@ from typing import Any, Literal, NamedTuple
 from zlib import crc32
 
 from p2pkit.core import Contact, Id, Protocol, short
-from p2pkit.core._attributes import dotted_attributes, large_size, unpack
 from p2pkit.core.description import Drawing, Hue, Key, Look, Overview, State, Trail
 from p2pkit.core.state import id_bits_of, state_of, stored_keys
 from p2pkit.core.value_text import NameOf, is_address, is_id, value_text
+from p2pkit.introspection.attributes import dotted_attributes, large_size, unpack
 from p2pkit.protocols.registry import find_description
 
 MAX_NODES = 100

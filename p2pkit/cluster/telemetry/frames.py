@@ -20,14 +20,14 @@ from p2pkit.cluster.telemetry.looks import LookTracker
 from p2pkit.cluster.telemetry.overlay import Member, Names, OverlayTracker
 from p2pkit.cluster.telemetry.pacing import FramePacer
 from p2pkit.core import Address, ClusterError, Finished, Record
-from p2pkit.core._waits import wait_in_slices
 from p2pkit.core.errors import Closing
 from p2pkit.faults.plan import Impairment, Partition
-from p2pkit.observe._trees import forwarder
 from p2pkit.observe.blocks import BlockTree
 from p2pkit.observe.frames import Frame, Mark, Note, Scene, merged
 from p2pkit.observe.meters import MEASURED_METHODS, AttackMeters, Meter
 from p2pkit.observe.paths import ANSWERED, UNANSWERED
+from p2pkit.observe.trees import forwarder
+from p2pkit.runtime.waits import wait_in_slices
 
 MAX_MARKS = 4_000
 """Maximum message animations buffered for the next frame; the rest are counted."""

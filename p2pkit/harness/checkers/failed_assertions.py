@@ -12,8 +12,8 @@ from types import FrameType, FunctionType
 from typing import Any, NamedTuple
 
 from p2pkit.core import Address, Record
-from p2pkit.core._user_code import is_user_file
 from p2pkit.harness.support.node_state import stable_text, truncate
+from p2pkit.introspection.user_code import is_user_file
 
 MAX_VALUES = 12
 """Maximum number of values that are shown for one statement."""

@@ -19,12 +19,12 @@ from operator import attrgetter, length_hint
 from typing import Any, cast
 
 from p2pkit.core import LabError, RequestTimeout
-from p2pkit.core._attributed import Attributed, compared_attributes
-from p2pkit.core._plain_data import ACTIVE, NOT_COPIED
+from p2pkit.core.plain_data import ACTIVE, NOT_COPIED
 from p2pkit.harness.checkers.linearize import Undecided
 from p2pkit.harness.checkers.models import Key, Model, Register, Single
 from p2pkit.harness.checkers.none_results import only_returns_none
 from p2pkit.harness.support.validation import require
+from p2pkit.introspection.attributed import Attributed, compared_attributes
 from p2pkit.observe.calls import Call, History, Operations, brief, shown
 from p2pkit.observe.snapshot import require_running
 from p2pkit.observe.values import ATOMIC_TYPES, frozen

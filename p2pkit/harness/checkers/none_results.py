@@ -13,7 +13,7 @@ from itertools import pairwise, takewhile
 from types import CodeType
 from typing import Any, Literal, NamedTuple
 
-from p2pkit.core._user_code import is_user_file
+from p2pkit.introspection.user_code import is_user_file
 
 Meaning = Literal["holds", "fails", "unclear"]
 

@@ -22,16 +22,16 @@ from types import (
 from typing import Any
 from weakref import WeakKeyDictionary
 
-from p2pkit.core._attributes import (
+from p2pkit.introspection.attributes import (
     SCALARS,
     collection_attributes,
     form_of,
     is_read_by_vars,
     unpack,
 )
-from p2pkit.core._named_values import variables_used_by
-from p2pkit.core._own_settings import is_constant, large_settings
-from p2pkit.core._user_code import is_library_module
+from p2pkit.introspection.named_values import variables_used_by
+from p2pkit.introspection.own_settings import is_constant, large_settings
+from p2pkit.introspection.user_code import is_library_module
 from p2pkit.observe.verdict import Verdict
 from p2pkit.pickling.modules import imported_by
 

@@ -14,7 +14,7 @@ from p2pkit.core import LabError, P2PError, parse_address
 from p2pkit.harness import Nemesis, Trial
 from p2pkit.harness.conformance.suites import conform
 from p2pkit.harness.exhaustive import results as explorations
-from p2pkit.harness.reports import _replay, evidence
+from p2pkit.harness.reports import evidence, replay
 from p2pkit.harness.trials.results import Played
 from p2pkit.protocols.registry import PROTOCOLS, canonical_name, describe, load
 
@@ -130,7 +130,7 @@ def replay_report(file: Path, only: _Selection, page: Path) -> None:
         trials = list(_trials_of(file, only).values())
         *_, version = counterexample
         if version == 1:  # from before the seed chose addresses
-            trials = [_replay.on_port(trial) for trial in trials]
+            trials = [replay.on_port(trial) for trial in trials]
         replays = [
             explorations.replay_steps(trial, *counterexample) for trial in trials
         ]
@@ -138,10 +138,10 @@ def replay_report(file: Path, only: _Selection, page: Path) -> None:
         _exit_if_failed(not all(verdict for verdict, _ in replays))
         return
     case = evidence.read(page)
-    addresses = _replay.read_addresses(page, case)
+    addresses = replay.read_addresses(page, case)
     trials = list(_trials_of(file, only).values())
-    played = [_replay.replay(trial, case, addresses) for trial in trials]
-    say("\n".join(map(_replay.describe, played)))
+    played = [replay.replay(trial, case, addresses) for trial in trials]
+    say("\n".join(map(replay.describe, played)))
     for wrong in (
         verdict for run in played for verdict in run.wrong
     ):  # scripts match this text

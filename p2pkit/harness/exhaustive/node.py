@@ -18,15 +18,15 @@ from p2pkit.core import (
     P2PError,
     RemoteProtocolError,
 )
-from p2pkit.core._attributes import note_initial_attributes
-from p2pkit.core._iterators import collect
-from p2pkit.core._own_settings import own_settings
 from p2pkit.core.driver import MAX_DATAGRAM_BYTES, require_ran
 from p2pkit.core.events import detached
+from p2pkit.core.iterators import collect
 from p2pkit.harness.exhaustive import deadlines
 from p2pkit.harness.exhaustive.fingerprint import Fingerprinter, Value, global_ids
 from p2pkit.harness.exhaustive.randomness import ModelRandom
 from p2pkit.harness.exhaustive.timers import ModelTimer, Timers
+from p2pkit.introspection.attributes import note_initial_attributes
+from p2pkit.introspection.own_settings import own_settings
 from p2pkit.observe.values import copied
 
 Input = tuple[Any, ...]

@@ -8,7 +8,6 @@ from pathlib import Path
 from typing import Any
 
 from p2pkit.core import LabError
-from p2pkit.core._files import save_file
 from p2pkit.core.errors import os_errors_as
 from p2pkit.harness.exhaustive import narration
 from p2pkit.harness.exhaustive.bounds import Bounds
@@ -16,6 +15,7 @@ from p2pkit.harness.exhaustive.code_lines import trace_steps
 from p2pkit.harness.exhaustive.replay import Replayed, replay
 from p2pkit.harness.exhaustive.setup import Setup, require_searchable, setup_of
 from p2pkit.observe.verdict import Verdict
+from p2pkit.runtime.files import save_file
 from p2pkit.view.code.tracer import CodeRun
 from p2pkit.view.render.lamport import SpaceTime, write_page
 

@@ -15,7 +15,7 @@ from p2pkit.cluster.control.run import ClusterRun
 from p2pkit.cluster.injection.kinds import FAULTS, EndFault
 from p2pkit.cluster.injection.schedule import ScheduleRunner, Step
 from p2pkit.core import Event, LabError, Rng
-from p2pkit.core._plain_data import plain_data
+from p2pkit.core.plain_data import plain_data
 from p2pkit.harness.faults.triggers import Signal, Signals
 from p2pkit.harness.support.node_state import simulation_of, state_of
 from p2pkit.harness.support.validation import is_integer, is_number, require

@@ -11,7 +11,7 @@ from typing import IO
 
 from p2pkit.cluster.processes.programs import start_program
 from p2pkit.core import RequestTimeout, SpawnFailed
-from p2pkit.core._files import user_path
+from p2pkit.runtime.files import user_path
 
 MAX_BUFFERED_BYTES = 64 * 2**20
 """Maximum length of a line, and of the input that a process has not read."""

@@ -7,11 +7,11 @@ from typing import Any, NamedTuple
 import msgspec
 
 from p2pkit.core import Codec
-from p2pkit.core._files import replace_file
 from p2pkit.harness.maelstrom.network import MAX_LAG_S
 from p2pkit.harness.reports import evidence
 from p2pkit.harness.trials.results import Played
 from p2pkit.observe.calls import Operations
+from p2pkit.runtime.files import replace_file
 
 QUANTILES = {"min": 0.0, "median": 0.5, "p95": 0.95, "p99": 0.99, "max": 1.0}
 

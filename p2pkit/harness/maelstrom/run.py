@@ -10,7 +10,6 @@ from pathlib import Path
 from p2pkit.cluster import Cluster
 from p2pkit.cluster.injection.schedule import follow
 from p2pkit.core import LabError
-from p2pkit.core._files import user_path
 from p2pkit.core.driver import infrequent_gc, seeded
 from p2pkit.harness.checkers import judging
 from p2pkit.harness.checkers.eventual import violation
@@ -38,6 +37,7 @@ from p2pkit.harness.trials.results import Case, Played
 from p2pkit.harness.trials.single_run import relative_to
 from p2pkit.observe.calls import Call, Operations
 from p2pkit.observe.verdict import Verdict
+from p2pkit.runtime.files import user_path
 
 MAX_MESSAGES = 100_000
 """Maximum number of messages that are kept for the report: the first ones."""

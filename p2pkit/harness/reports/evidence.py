@@ -20,13 +20,11 @@ from types import CodeType, FrameType
 from typing import Any, NamedTuple
 
 from p2pkit.core import Codec, LabError, Protocol
-from p2pkit.core._files import save_file, user_path
-from p2pkit.core._user_code import is_user_file
 from p2pkit.core.canonical import canonical
 from p2pkit.core.errors import os_errors_as
 from p2pkit.core.trace import kept
-from p2pkit.harness.reports._replay import origin_html
 from p2pkit.harness.reports.html_page import render_page, section
+from p2pkit.harness.reports.replay import origin_html
 from p2pkit.harness.reports.timeline import Timeline
 from p2pkit.harness.reports.timeline_diagram import Overview
 from p2pkit.harness.support.asyncio_programs import (
@@ -37,9 +35,11 @@ from p2pkit.harness.support.asyncio_programs import (
 )
 from p2pkit.harness.support.worker_processes import map_parallel
 from p2pkit.harness.trials.trial import LONGER_SHRINK_S, Case, Played, Trial
+from p2pkit.introspection.user_code import is_user_file
 from p2pkit.observe import Snapshot
 from p2pkit.observe.verdict import Verdict
 from p2pkit.pickling.packing import pack, unpack
+from p2pkit.runtime.files import save_file, user_path
 from p2pkit.view.render.lamport import SpaceTime
 from p2pkit.view.render.stills import still
 from p2pkit.view.render.svg import svg_image

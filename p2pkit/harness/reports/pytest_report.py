@@ -6,9 +6,9 @@ from zlib import crc32
 
 import pytest
 
-from p2pkit.core._files import user_path
 from p2pkit.harness.reports import evidence
 from p2pkit.harness.trials.trial import Broken, Inconclusive
+from p2pkit.runtime.files import user_path
 
 _MAX_NAME_BYTES = 200  # most file systems allow 255
 

@@ -21,10 +21,10 @@ from p2pkit.core import (
     Reply,
     Request,
 )
-from p2pkit.core._field_errors import encode_hostile
 from p2pkit.core.driver import NodeTimer, seeded
+from p2pkit.core.field_errors import encode_hostile
 from p2pkit.core.tasks import end_step
-from p2pkit.harness.scenarios._base_class import has_derived_spec
+from p2pkit.harness.scenarios.base_class import has_derived_spec
 from p2pkit.harness.scenarios.id_format import id_format_of
 from p2pkit.harness.scenarios.message_journal import shown
 from p2pkit.harness.scenarios.mock_log import LogEntry, line_of, told

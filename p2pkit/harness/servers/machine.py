@@ -26,8 +26,8 @@ from p2pkit.core import (
     TransportError,
     brief,
 )
-from p2pkit.core._files import user_path
 from p2pkit.harness.servers.interface import Interface, PacketCodec, destination
+from p2pkit.runtime.files import user_path
 
 POLL_S = 0.05
 """Time between two checks of a program's output, exit status and readiness."""

@@ -9,12 +9,12 @@ from typing import Any, ClassVar
 
 from p2pkit.cluster.processes.addresses import index_of
 from p2pkit.core import Address, LocalProtocolError, NodeState, Operation, Protocol
-from p2pkit.core._debuggers import undebugged_children
 from p2pkit.core.context import Context
 from p2pkit.core.driver import CLUSTER_FOLDER
 from p2pkit.harness.servers.interface import IP, PacketCodec, host_of, is_listening
 from p2pkit.harness.servers.machine import Machine, environment, validated_argv
 from p2pkit.harness.servers.trial import ServerTrial
+from p2pkit.runtime.debuggers import undebugged_children
 
 
 class Server(Protocol):

@@ -11,7 +11,7 @@ import msgspec
 
 from p2pkit.cluster.control.run import ClusterRun
 from p2pkit.core import Address, Crashed, Protocol
-from p2pkit.core._attributes import dotted_attributes, unpack
+from p2pkit.introspection.attributes import dotted_attributes, unpack
 from p2pkit.observe.calls import shown
 from p2pkit.sim import Simulation
 

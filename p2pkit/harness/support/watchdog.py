@@ -16,8 +16,8 @@ from types import FrameType
 from typing import Any
 
 from p2pkit.core import LabError, Node, Protocol
-from p2pkit.core._user_code import is_user_file
-from p2pkit.sim import _interrupts
+from p2pkit.introspection.user_code import is_user_file
+from p2pkit.sim import interrupts
 
 TICK_S = 0.25
 """Time between two samples."""
@@ -142,7 +142,7 @@ def running() -> Iterator[Watchdog]:
         if is_main and signal.getsignal(signal.SIGINT) is signal.default_int_handler:
             signal.signal(signal.SIGINT, watchdog.on_signal)
         watchdog.start()
-        with _interrupts.immediate():
+        with interrupts.immediate():
             yield watchdog
     finally:
         _BY_THREAD.pop(watchdog.owner).is_over.set()

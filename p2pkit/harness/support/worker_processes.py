@@ -16,11 +16,11 @@ from traceback import format_exception_only
 from types import ModuleType
 from typing import Any
 
-from p2pkit.core._debuggers import undebugged_children
-from p2pkit.core._waits import SIGNAL_CHECK_S
 from p2pkit.core.driver import infrequent_gc
 from p2pkit.harness.support.watchdog import report_stalls
 from p2pkit.pickling.packing import Packer, pack_for_parent, unpack
+from p2pkit.runtime.debuggers import undebugged_children
+from p2pkit.runtime.waits import SIGNAL_CHECK_S
 
 YIELD_S = 0.001
 """Pause that lets the threads of the pool run; a busy main thread starves them."""

@@ -14,10 +14,10 @@ from typing import Any, ParamSpec, TypeVar
 import cloudpickle  # type: ignore[import-untyped]  # ships no types
 import msgspec
 
-from p2pkit.core._inspect import get_annotations
-from p2pkit.core._named_values import names_in, resolve_lazy_imports
-from p2pkit.core._user_code import is_library_module, is_user_module
-from p2pkit.observe._library_objects import is_global
+from p2pkit.introspection.library_objects import is_global
+from p2pkit.introspection.named_values import names_in, resolve_lazy_imports
+from p2pkit.introspection.type_hints import get_annotations
+from p2pkit.introspection.user_code import is_library_module, is_user_module
 from p2pkit.pickling import classes, generators, modules, variables, wrappers
 
 _CODE_FIELDS = (

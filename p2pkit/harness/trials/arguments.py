@@ -6,11 +6,12 @@ from typing import Any
 
 from p2pkit.cluster.control.calls import require_method
 from p2pkit.cluster.injection.schedule import Step
-from p2pkit.core import LabError, _inspect
+from p2pkit.core import LabError
 from p2pkit.harness.checkers.history import PROPERTY_FACTORIES
 from p2pkit.harness.checkers.judging import Claim
 from p2pkit.harness.support.validation import is_integer, is_number
 from p2pkit.harness.support.validation import require as require
+from p2pkit.introspection import type_hints
 
 
 def require_protocol(
@@ -109,7 +110,7 @@ def validate_steps(plan: Any, ends_s: float, but: type) -> tuple[Step, ...]:
 def _is_unary(function: Callable[..., Any]) -> bool:
     """Return whether a callable accepts one positional argument."""
     try:
-        _inspect.signature(function).bind(None)
+        type_hints.signature(function).bind(None)
     except TypeError:
         return False
     except ValueError:  # a built-in function without a signature

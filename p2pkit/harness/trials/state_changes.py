@@ -6,13 +6,13 @@ from typing import Any, NamedTuple
 
 from p2pkit.cluster.control.run import ClusterRun
 from p2pkit.core import Address, Crashed, Node, Record
-from p2pkit.core._attributes import unpack
-from p2pkit.core._plain_data import with_stand_ins
 from p2pkit.core.driver import NodeTimer
+from p2pkit.core.plain_data import with_stand_ins
 from p2pkit.harness.checkers.failed_assertions import Failure, failure_of
 from p2pkit.harness.faults.triggers import Observer
 from p2pkit.harness.support.asyncio_programs import is_asyncio
 from p2pkit.harness.support.node_state import has_own_inspect, stable_text, state_of
+from p2pkit.introspection.attributes import unpack
 
 BUILT_IN_CALLBACKS = {
     "Requests._on_due": "of pending requests",

@@ -18,7 +18,6 @@ import numpy as np
 from numpy.typing import NDArray
 
 from p2pkit.core import CaptureError
-from p2pkit.core._files import user_path
 from p2pkit.observe._archives import archive_format
 from p2pkit.observe.capture.contents import read_contents
 from p2pkit.observe.capture.pcapng import (
@@ -30,6 +29,7 @@ from p2pkit.observe.capture.pcapng import (
     STATISTICS,
 )
 from p2pkit.observe.capture.ring import BLOCK_HEAD, BLOCK_HEAD_AT, PACKET_HEAD
+from p2pkit.runtime.files import user_path
 
 Bytes = NDArray[np.uint8]
 Ints = NDArray[np.int64]

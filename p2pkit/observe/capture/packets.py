@@ -20,10 +20,10 @@ from typing import TYPE_CHECKING, Any, NamedTuple, Self, cast, overload
 import msgspec
 
 from p2pkit.core import CaptureError, Codec, Counters, validate
-from p2pkit.core._files import decode_text, require_writable, save_file, user_path
 from p2pkit.core.errors import os_errors_as
 from p2pkit.core.libraries import install_line
 from p2pkit.observe.capture.balance import Balance
+from p2pkit.runtime.files import decode_text, require_writable, save_file, user_path
 
 if TYPE_CHECKING:
     import pandas as pd

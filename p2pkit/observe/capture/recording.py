@@ -26,11 +26,11 @@ from typing import Any
 import msgspec
 
 from p2pkit.core import Address, CaptureError, format_address, parse_address
-from p2pkit.core._debuggers import undebugged_children
 from p2pkit.core.driver import command, signal_name
 from p2pkit.core.errors import close_on_error, os_errors_as
 from p2pkit.observe.capture import pcapng, ring
 from p2pkit.observe.capture.census import FlowTable, Names, PacketCounts
+from p2pkit.runtime.debuggers import undebugged_children
 
 START_TIMEOUT_S = 30.0
 """Timeout for the recorder to start; it usually takes a quarter of a second."""

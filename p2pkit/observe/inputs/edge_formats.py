@@ -7,13 +7,13 @@ from xml.etree.ElementTree import fromstring, tostring
 
 import networkx as nx
 
-from p2pkit.core._files import decode_text
 from p2pkit.observe.inputs import tables
 from p2pkit.observe.inputs.edge_json import labels_of
 from p2pkit.observe.inputs.edge_lists import edges_in_columns
 from p2pkit.observe.inputs.edge_pajek import pajek_graph
 from p2pkit.observe.inputs.edges import Edges, Options, edges_of
 from p2pkit.observe.inputs.tables import FormatError, Table, parse_number, require_size
+from p2pkit.runtime.files import decode_text
 
 MATRIX_MARKET_BANNER = re.compile(
     r"(?im)^[ \t]*%+[ \t]*MatrixMarket\s+matrix\s+(?P<format>coordinate|array)"

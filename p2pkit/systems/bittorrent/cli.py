@@ -26,9 +26,9 @@ from p2pkit.cli.node import (
     run_loop,
 )
 from p2pkit.core import Address, LocalProtocolError, Operation, P2PError, parse_address
-from p2pkit.core._files import replace_file, user_path
 from p2pkit.net import Network
 from p2pkit.net.node import NetNode, stream_socket
+from p2pkit.runtime.files import replace_file, user_path
 from p2pkit.systems._downloads import describe_rename, safe_name
 from p2pkit.systems.bittorrent.protocol import (
     BitTorrent,
@@ -40,7 +40,7 @@ from p2pkit.systems.bittorrent.protocol import (
     untrusted,
 )
 from p2pkit.systems.bittorrent.protocol.pieces import piece_indices
-from p2pkit.systems.bittorrent.service import _destination, torrents
+from p2pkit.systems.bittorrent.service import destination, torrents
 from p2pkit.systems.bittorrent.service.trackers import join_dht, run_announcers
 from p2pkit.systems.bittorrent.service.video import VideoServer
 from p2pkit.systems.bittorrent.service.web_seeds import WebSeed
@@ -258,7 +258,7 @@ class Downloader:
             else:
                 metainfo = await self._fetch_metadata(wanted, node)
             store = self._servers.enter_context(torrents.open_store(metainfo, folder))
-            with _destination.locked(metainfo.name, store):
+            with destination.locked(metainfo.name, store):
                 fetched = await self._fetch_pieces(metainfo, store, node)
                 path = torrents.finalize(metainfo, store)
             stopped = Operation[None]("play")
@@ -294,9 +294,9 @@ class Downloader:
     ) -> int:
         """Download the missing pieces; return their total size in bytes."""
         _report_renamed(metainfo, store.files)
-        _destination.adopt_old_part(metainfo, store)
+        destination.adopt_old_part(metainfo, store)
         pieces = 0
-        conflict = _destination.find_conflict(store)
+        conflict = destination.find_conflict(store)
         if store.root.exists() and not conflict:
             with _progress_bar("verifying", metainfo.name, metainfo.length) as bar:
                 pieces = await torrents.verify_pieces(metainfo, store, bar.update)

@@ -17,8 +17,8 @@ from typing import Any, NamedTuple
 from p2pkit.cli.guard import say, warn
 from p2pkit.cli.node import NodePlan, Service
 from p2pkit.core import Crashed, LocalProtocolError, Record
-from p2pkit.core._files import decode_text, normalize_newlines, replace_file
 from p2pkit.net.node import NetNode
+from p2pkit.runtime.files import decode_text, normalize_newlines, replace_file
 from p2pkit.systems.boinc import service
 from p2pkit.systems.boinc.protocol import Accepted, GivenUp, Starved, values
 from p2pkit.systems.boinc.protocol.database import Unit

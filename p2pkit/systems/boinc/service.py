@@ -21,9 +21,9 @@ import cloudpickle  # type: ignore[import-untyped]
 import msgspec
 
 from p2pkit.core import Context, LocalProtocolError, Operation, P2PError, StreamContext
-from p2pkit.core._debuggers import undebugged_children
-from p2pkit.core._user_code import is_user_module, variables_of
 from p2pkit.core.errors import close_on_error
+from p2pkit.introspection.user_code import is_user_module, variables_of
+from p2pkit.runtime.debuggers import undebugged_children
 from p2pkit.systems.boinc.protocol import Boinc, BoincConfig, values
 from p2pkit.systems.boinc.protocol.database import Row, Unit
 

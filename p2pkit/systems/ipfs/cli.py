@@ -23,9 +23,9 @@ from p2pkit.cli.node import (
     run_loop,
 )
 from p2pkit.core import Address, Operation, Record
-from p2pkit.core._files import user_path
 from p2pkit.net import Network
 from p2pkit.net.node import NetNode
+from p2pkit.runtime.files import user_path
 from p2pkit.systems._downloads import describe_rename, lock_download, safe_name
 from p2pkit.systems.ipfs.gateway import answer
 from p2pkit.systems.ipfs.protocol import BlockReceived, Blocks, Cid, Ipfs, import_car

@@ -9,8 +9,8 @@ from pathlib import Path
 from typing import IO
 
 from p2pkit.core import LocalProtocolError
-from p2pkit.core._files import user_path
 from p2pkit.core.errors import os_errors_as
+from p2pkit.runtime.files import user_path
 from p2pkit.systems._downloads import describe_rename, local_names
 from p2pkit.systems.ipfs.protocol import car
 from p2pkit.systems.ipfs.protocol.cid import Cid, ContentError

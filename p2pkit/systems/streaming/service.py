@@ -11,8 +11,8 @@ from pathlib import Path
 from urllib.parse import unquote
 
 from p2pkit.core import LocalProtocolError, brief
-from p2pkit.core._files import decode_text, normalize_newlines
 from p2pkit.protocols.http import Request, Response
+from p2pkit.runtime.files import decode_text, normalize_newlines
 from p2pkit.systems.streaming.protocol import Stream, hls
 from p2pkit.systems.streaming.protocol import messages as m
 from p2pkit.systems.streaming.protocol.buffer import Segment

@@ -11,9 +11,9 @@ from typing import Any
 from p2pkit.cli.guard import warn
 from p2pkit.cli.node import NodePlan, Service
 from p2pkit.core import Address, LocalProtocolError
-from p2pkit.core._files import replace_file
 from p2pkit.core.libraries import public_key
 from p2pkit.net.node import NetNode
+from p2pkit.runtime.files import replace_file
 from p2pkit.systems.updates.protocol import Updates
 from p2pkit.systems.updates.service import (
     DiskStore,

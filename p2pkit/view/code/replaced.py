@@ -18,7 +18,7 @@ from typing import Any
 
 from msgspec import Struct
 
-from p2pkit.core.task_methods import nested_code
+from p2pkit.introspection.functions import nested_code
 from p2pkit.view.code.source import methods_of
 
 _DEFINITIONS = ast.ClassDef, ast.FunctionDef, ast.AsyncFunctionDef
@@ -26,6 +26,7 @@ _RESTORED = "__restored__"  # in the copy: the names that were defined again
 
 _PURE_MODULES = (
     "p2pkit.core.",
+    "p2pkit.introspection.",
     "msgspec.",
     "collections.",
     "dataclasses.",

@@ -19,7 +19,7 @@ from types import CodeType, FunctionType
 from typing import Any, Literal, NamedTuple
 
 from p2pkit.core import LocalProtocolError
-from p2pkit.core.task_methods import nested_code
+from p2pkit.introspection.functions import nested_code
 from p2pkit.view.text import escape_controls
 
 Line = tuple[str, int]

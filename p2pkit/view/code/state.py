@@ -13,7 +13,13 @@ from operator import itemgetter
 from typing import Any, Literal, NamedTuple
 
 from p2pkit.core import Contact, Id, Reply, Request
-from p2pkit.core._attributes import SCALARS, Form, data_attributes, large_size, unpack
+from p2pkit.introspection.attributes import (
+    SCALARS,
+    Form,
+    data_attributes,
+    large_size,
+    unpack,
+)
 
 MAX_DEPTH = 6
 """Maximum nesting that is copied; a change below it is not seen."""

@@ -9,10 +9,10 @@ from typing import Any, Self
 
 from p2pkit.cluster import Cluster
 from p2pkit.core import LocalProtocolError
-from p2pkit.core._files import save_file, user_path
-from p2pkit.core._guests import refuse_guest
 from p2pkit.core.errors import close_on_error
+from p2pkit.observe.guests import refuse_guest
 from p2pkit.protocols.registry import require_protocol
+from p2pkit.runtime.files import save_file, user_path
 from p2pkit.scenes.scenario import scenario_of
 from p2pkit.view.code import clusters
 from p2pkit.view.code.comparison import (

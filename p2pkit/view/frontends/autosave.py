@@ -11,7 +11,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
-from p2pkit.core._files import replace_file
+from p2pkit.runtime.files import replace_file
 
 FOLDER_ENV_VAR = "P2PKIT_STILLS"
 """The environment variable that names the folder; `p2pkit lab` sets it."""

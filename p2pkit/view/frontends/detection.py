@@ -7,8 +7,9 @@ import webbrowser
 from typing import Any
 
 from p2pkit.core import LocalProtocolError
-from p2pkit.core.libraries import load, notebook_shell
+from p2pkit.core.libraries import load
 from p2pkit.observe.capture.packets import has_screen
+from p2pkit.runtime.notebooks import notebook_shell
 
 
 def resolve_where(where: str) -> str:

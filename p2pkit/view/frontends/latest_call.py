@@ -8,7 +8,7 @@ from weakref import WeakKeyDictionary
 from p2pkit.calls.following import Report
 from p2pkit.cluster import Cluster
 from p2pkit.core import ClusterError
-from p2pkit.core.libraries import notebook_shell
+from p2pkit.runtime.notebooks import notebook_shell
 from p2pkit.scenes.director import director
 from p2pkit.view.model.layout import overlay_of
 from p2pkit.view.model.route import changes_since

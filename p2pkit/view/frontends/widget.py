@@ -15,7 +15,7 @@ from weakref import WeakMethod
 import anywidget
 import traitlets
 
-from p2pkit.core.libraries import notebook_shell
+from p2pkit.runtime.notebooks import notebook_shell
 from p2pkit.view.browser import STATIC, module, style
 from p2pkit.view.frontends.background import BACKGROUND
 from p2pkit.view.frontends.comms import skip_cell_hooks

@@ -8,10 +8,10 @@ import msgspec
 from p2pkit.cluster.room.activity import Activity, LoggedMessage
 from p2pkit.cluster.room.values import Classes, load_value
 from p2pkit.core import Address, Edge, Protocol, Reply, Request, format_address
-from p2pkit.core._attributes import dotted_attributes
-from p2pkit.core._plain_data import with_stand_ins
-from p2pkit.core._proxies.values import NotSerializable
+from p2pkit.core.plain_data import with_stand_ins
 from p2pkit.core.value_text import value_text
+from p2pkit.introspection.attributes import dotted_attributes
+from p2pkit.proxies.values import NotSerializable
 
 MAX_CHARS = 400
 """Maximum length of a message's field, or of an attribute of the state."""

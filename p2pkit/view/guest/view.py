@@ -7,8 +7,8 @@ from typing import Any, NamedTuple, NoReturn
 
 from p2pkit.cluster.room.guest import Guest
 from p2pkit.core import LocalProtocolError
-from p2pkit.core._files import save_file, user_path
 from p2pkit.core.errors import close_on_error
+from p2pkit.runtime.files import save_file, user_path
 from p2pkit.view.frontends.live_view import CellOutput, LiveView
 from p2pkit.view.frontends.server import Page
 from p2pkit.view.guest.session import GuestSession

@@ -9,7 +9,7 @@ from typing import Any
 from pyvis.network import Network
 
 from p2pkit.core import LocalProtocolError
-from p2pkit.core._files import save_file, user_path
+from p2pkit.runtime.files import save_file, user_path
 from p2pkit.view.model.picture import Swatch
 from p2pkit.view.render.network import ROUTE_PREFIX, link_id, thinned
 from p2pkit.view.render.svg import legend_symbol

@@ -9,8 +9,8 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from p2pkit.core import LocalProtocolError
-from p2pkit.core._files import save_file, user_path
 from p2pkit.core.libraries import load
+from p2pkit.runtime.files import save_file, user_path
 from p2pkit.view.model.layout import Position, angle_in_turns, spread_on_circle
 from p2pkit.view.model.links import link_opacity
 from p2pkit.view.model.partition import CUT_COLOR

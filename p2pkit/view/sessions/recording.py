@@ -7,8 +7,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from p2pkit.core._files import replace_file
 from p2pkit.observe.frames import Frame
+from p2pkit.runtime.files import replace_file
 from p2pkit.view.browser import csp_header, page
 from p2pkit.view.sessions import panels
 from p2pkit.view.sessions.frame_store import MAX_INITIAL_ITEMS

@@ -17,7 +17,7 @@ from p2pkit.core.errors import ClusterError, CrashWarning
 from p2pkit.protocols import describe
 from p2pkit.protocols.registry import BUILT_IN, PROTOCOLS
 from p2pkit.scenes.start import start_scene
-from p2pkit.sim import Simulation, _interrupts
+from p2pkit.sim import Simulation, interrupts
 from p2pkit.view.sessions.controller import Clock
 
 KIT = {name: PROTOCOLS[name] for name in BUILT_IN} | {
@@ -307,7 +307,7 @@ def press_while_waiting(cluster, presses):
     """Call the cluster while another thread is in a `Spinner`, and press stop."""
 
     def profile(frame, event, argument):
-        is_waiting = frame.f_code is _interrupts.deferred_with.__wrapped__.__code__
+        is_waiting = frame.f_code is interrupts.deferred_with.__wrapped__.__code__
         if is_waiting and event == "c_call" and argument.__name__ == "acquire":
             sys.setprofile(None)
             for _ in range(presses):

@@ -32,10 +32,10 @@ from p2pkit.core import (
     Protocol,
     parse_address,
 )
-from p2pkit.core._proxies.effects import Emitted, Sent, TimerCanceled, TimerSet
-from p2pkit.core._proxies.values import Instance, NotSerializable, dump
 from p2pkit.core.addresses import OUTSIDE_CLUSTER
 from p2pkit.core.description import Description, Drawing, Key, Look, Trail
+from p2pkit.proxies.effects import Emitted, Sent, TimerCanceled, TimerSet
+from p2pkit.proxies.values import Instance, NotSerializable, dump
 from p2pkit.textbook.kademlia import FindNode, Ping, Store
 from tests.classroom.labs.solved_classes import solved
 from tests.cluster.room.hall import RawGuest, hall_of

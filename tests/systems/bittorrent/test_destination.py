@@ -10,7 +10,7 @@ import pytest
 from p2pkit.core import LocalProtocolError
 from p2pkit.systems.bittorrent.cli import _files_to_share
 from p2pkit.systems.bittorrent.protocol import File, Magnet
-from p2pkit.systems.bittorrent.service._destination import locked
+from p2pkit.systems.bittorrent.service.destination import locked
 from p2pkit.systems.bittorrent.service.torrents import FileStore, describe_path
 from tests.support.command_line import COMMAND
 

@@ -25,7 +25,7 @@ from uuid import UUID
 import msgspec
 
 from p2pkit.core import Event, Id, Record, brief
-from p2pkit.core._attributed import Attributed, without_attributes
+from p2pkit.introspection.attributed import Attributed, without_attributes
 from p2pkit.observe.calls import Call
 from p2pkit.observe.snapshot import NodeSnapshot
 from p2pkit.observe.values import restore_struct

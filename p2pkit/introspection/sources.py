@@ -12,7 +12,7 @@ from importlib.machinery import PathFinder
 from pathlib import Path
 from types import ModuleType
 
-from p2pkit.core._user_code import is_user_file, variables_of
+from p2pkit.introspection.user_code import is_user_file, variables_of
 
 _sources: dict[tuple[str, str], bytes | None] = {}
 """By module and file; None for a file that was edited before it could be read."""

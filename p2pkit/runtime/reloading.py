@@ -19,8 +19,8 @@ from typing import Any, get_args
 
 import msgspec
 
-from p2pkit.core._inspect import get_annotations
-from p2pkit.core.libraries import ipython_shell
+from p2pkit.introspection.type_hints import get_annotations
+from p2pkit.runtime.notebooks import ipython_shell
 
 _OUTDATED = "_p2pkit_outdated"
 """The attribute that names an edited struct; subclasses and copies have it too."""

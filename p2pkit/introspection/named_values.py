@@ -9,9 +9,9 @@ from itertools import chain
 from types import CellType, CodeType, FunctionType, ModuleType
 from typing import Any
 
-from p2pkit.core._attributes import SCALARS, form_of, unpack
-from p2pkit.core._user_code import is_library_module
-from p2pkit.core.task_methods import nested_code
+from p2pkit.introspection.attributes import SCALARS, form_of, unpack
+from p2pkit.introspection.functions import nested_code
+from p2pkit.introspection.user_code import is_library_module
 
 _LAZY_IMPORT: Any = getattr(types, "LazyImportType", None)  # since Python 3.15
 

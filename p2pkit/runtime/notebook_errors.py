@@ -11,6 +11,8 @@ from functools import partial
 from types import TracebackType
 from typing import Any, NamedTuple
 
+from p2pkit.runtime.notebooks import ipython_shell
+
 MAX_FRAMES = 20
 MAX_CAUSES = 5
 
@@ -35,7 +37,7 @@ class _Fold(NamedTuple):
 
 def replace_traceback(error: BaseException, folded: TracebackType | None) -> None:
     """Give an error a shorter traceback; under IPython, also keep the full one."""
-    if _shell() is not None:
+    if ipython_shell() is not None:
         vars(error)["_fold"] = _Fold(_full_traceback(error), folded)
     error.__traceback__ = folded
 
@@ -61,7 +63,7 @@ def chain_entries(
 
 def render_traceback(error: BaseException) -> list[str]:
     """Return the lines that IPython shows for an error."""
-    shell = _shell()
+    shell = ipython_shell()
     if shell is None:
         return short_traceback(error)
     formatter = shell.InteractiveTB
@@ -99,11 +101,6 @@ def _user_lines(error: BaseException) -> list[str]:
 
 def _place(file: str) -> str:
     """Return a file as IPython names it, such as ``Cell In[3]``."""
-    shell = _shell()
+    shell = ipython_shell()
     name = shell and shell.compile.format_code_name(file)
     return " ".join(name or ("File", file))
-
-
-def _shell() -> Any:
-    ipython = sys.modules.get("IPython")
-    return ipython and ipython.get_ipython()

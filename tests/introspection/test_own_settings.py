@@ -15,8 +15,8 @@ import pytest
 
 from p2pkit import Cluster
 from p2pkit.core import Settings
-from p2pkit.core._own_settings import own_settings
 from p2pkit.harness import Register, Trial, linearizable
+from p2pkit.introspection.own_settings import own_settings
 from tests.harness.registers import Local
 
 

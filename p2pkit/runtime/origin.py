@@ -11,7 +11,7 @@ SHIPPED = ("? p2pkit/", "? notebooks/", "? labs/", "? docs/")
 
 
 @cache
-def commit(root: Path = Path(__file__).parents[1]) -> str:
+def commit(root: Path = Path(__file__).parents[2]) -> str:
     """Return the commit's hash, with ``, modified`` if files differed; or ``unknown``.
 
     A build and ``git archive`` write it into ``_commit.txt``. Otherwise git is asked,

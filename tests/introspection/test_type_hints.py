@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Annotated
 import pytest
 
 from p2pkit.core import Message, MsgpackCodec, Settings
-from p2pkit.core._inspect import get_annotations, signature
+from p2pkit.introspection.type_hints import get_annotations, signature
 
 if TYPE_CHECKING:
     from decimal import Decimal

@@ -18,8 +18,9 @@ from weakref import WeakKeyDictionary
 
 import msgspec
 
-from p2pkit.core._attributed import Attributed, with_attributes
-from p2pkit.core._attributes import (
+from p2pkit.core.addresses import Contact, Id
+from p2pkit.introspection.attributed import Attributed, with_attributes
+from p2pkit.introspection.attributes import (
     SCALARS,
     Form,
     any_has_attributes,
@@ -30,7 +31,6 @@ from p2pkit.core._attributes import (
     is_read_by_vars,
     unpack,
 )
-from p2pkit.core.addresses import Contact, Id
 
 NOT_COPIED = "<cannot copy "
 """The start of the text that stands for data that is missing from a copy."""

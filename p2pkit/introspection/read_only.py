@@ -3,7 +3,7 @@
 import copy
 from typing import Any, NoReturn
 
-from p2pkit.core._attributes import SCALARS, form_of
+from p2pkit.introspection.attributes import SCALARS, form_of
 
 _GRAPH_TABLES = frozenset({"graph", "_node", "_adj", "_pred"})
 """Where networkx keeps a graph. Not `networkx.freeze`, which a deep copy inherits."""

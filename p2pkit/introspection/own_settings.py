@@ -17,9 +17,9 @@ from typing import Any
 
 import msgspec
 
-from p2pkit.core._attributes import SCALARS, Form, form_of, unpack
-from p2pkit.core._named_values import named_values
-from p2pkit.core._read_only import read_only
+from p2pkit.introspection.attributes import SCALARS, Form, form_of, unpack
+from p2pkit.introspection.named_values import named_values
+from p2pkit.introspection.read_only import read_only
 
 SMALL_ITEMS = 1_000
 """Size up to which a setting is copied for any number of nodes."""

@@ -38,8 +38,6 @@ from weakref import WeakKeyDictionary
 
 import msgspec
 
-from p2pkit.core.error_reports import BASE_ATTRIBUTES
-
 Form = Literal[
     "scalar",  # a number, a string, bytes, None or a member of an enum
     "text",  # a value that its text identifies, such as a date or a path
@@ -59,6 +57,9 @@ SCALARS = frozenset({NoneType, bool, int, float, str, bytes})
 MAX_NAME_PARTS = 3
 """Maximum length of a dotted name, such as ``store.log.entries``."""
 
+BASE_ATTRIBUTES = ("ctx", "config", "contacts")
+"""The attributes that the `__init__` of `core.Protocol` sets."""
+
 _NOT_STATE = frozenset({*BASE_ATTRIBUTES, "_async_tasks"})
 
 _MACHINERY_TYPES = (
@@ -72,13 +73,14 @@ _MACHINERY_TYPES = (
     AsyncGenerator,
 )
 
-# These classes are given by name, because the core imports few of their modules.
+# These classes are given by name, because their modules are in higher layers.
 _MACHINERY_STRUCTS = ("p2pkit.core.driver.NodeTimer", "p2pkit.core.congestion.")
 _MACHINERY_MODULES = (
     "p2pkit.core.", "p2pkit.sim.simulation.", "p2pkit.net.", "p2pkit.aio.",
     "p2pkit.cluster.", "p2pkit.harness.", "asyncio.", "concurrent.", "threading.",
     "_thread.", "socket.", "ssl.", "logging.", "random.", "numpy.random.",
     "functools.", "contextlib.", "weakref.", "p2pkit.classroom.sandbox.",
+    "p2pkit.introspection.", "p2pkit.pickling.", "p2pkit.proxies.", "p2pkit.runtime.",
 )  # fmt: skip
 _TEXT_CLASSES = ("uuid.", "pathlib.", "ipaddress.", "re.Pattern", "builtins.sentinel")
 _ARRAY_CLASSES = ("numpy.ndarray", "numpy.generic")

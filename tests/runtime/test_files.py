@@ -13,8 +13,8 @@ import pytest
 
 from p2pkit.cluster.backup import BackupError, SavedState, read_backup, write_backup
 from p2pkit.core import CaptureError
-from p2pkit.core._files import decode_text, file_lock, replace_file, save_file
 from p2pkit.observe.capture.packets import Packets, reserved
+from p2pkit.runtime.files import decode_text, file_lock, replace_file, save_file
 
 posix = pytest.mark.skipif(os.name == "nt", reason="needs POSIX files")
 
@@ -205,7 +205,7 @@ def test_saves_at_the_same_time_do_not_mix(tmp_path):
 
 SAVER = """
 import pathlib, resource, signal, sys
-from p2pkit.core._files import save_file
+from p2pkit.runtime.files import save_file
 signal.signal(signal.SIGXFSZ, getattr(signal, sys.argv[2]))
 resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
 resource.setrlimit(resource.RLIMIT_FSIZE, (100, 100))
@@ -296,7 +296,7 @@ def test_the_lock_of_another_host_names_its_holder_and_its_file(tmp_path, monkey
 
 HOLDER = """
 import errno, pathlib, sys
-from p2pkit.core._files import file_lock
+from p2pkit.runtime.files import file_lock
 {prepare}
 with file_lock(pathlib.Path(sys.argv[1]), SystemExit("refused")):
     print("held", flush=True)

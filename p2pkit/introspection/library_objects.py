@@ -23,8 +23,12 @@ from functools import lru_cache
 from types import FunctionType, GenericAlias, ModuleType, UnionType
 from typing import Any
 
-from p2pkit.core._attributes import SCALARS
-from p2pkit.core._user_code import is_library_module, is_user_module, variables_of
+from p2pkit.introspection.attributes import SCALARS
+from p2pkit.introspection.user_code import (
+    is_library_module,
+    is_user_module,
+    variables_of,
+)
 
 MAX_PARTS = 5_000
 """Maximum number of values in an object that is compared; a larger one is copied."""

@@ -19,7 +19,7 @@ from types import FrameType
 from typing import TYPE_CHECKING, ClassVar, Protocol
 
 from p2pkit.core import ClusterError, Crashed, Node, NodeState
-from p2pkit.core._waits import SIGNAL_CHECK_S
+from p2pkit.runtime.waits import SIGNAL_CHECK_S
 
 if TYPE_CHECKING:
     from p2pkit.sim.simulation import Simulation

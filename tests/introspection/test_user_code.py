@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from p2pkit.core._user_code import is_cloned_file, is_user_file
+from p2pkit.introspection.user_code import is_cloned_file, is_user_file
 
 
 @pytest.fixture

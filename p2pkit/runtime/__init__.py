@@ -1,0 +1,8 @@
+"""What every layer needs of Python, Jupyter and the operating system.
+
+- `files`: paths, text, saving and locking.
+- `waits`, `debuggers`: waits that Ctrl-C can end; child processes under a debugger.
+- `notebooks`, `notebook_errors`, `reloading`: IPython's shell, its tracebacks, and
+  ``%autoreload``.
+- `origin`: the commit that p2pkit was built from.
+"""
