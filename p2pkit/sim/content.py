@@ -71,15 +71,6 @@ class Content:
                 asker = rng.randrange(self.nodes)
             yield asker, self.names[file]
 
-    def expected_probes(self) -> float:
-        """Return the mean number of nodes that a random search probes.
-
-        A node probes random peers, with replacement, until one has the file: ``(n - 1)
-        / copies`` probes, weighted by popularity.
-        """
-        pairs = zip(self.popularity, self.copies, strict=True)
-        return sum(share * (self.nodes - 1) / copies for share, copies in pairs)
-
 
 def zipf(items: int, exponent: float = 1.0) -> tuple[float, ...]:
     """Return Zipf probabilities, proportional to ``rank ** -exponent``.

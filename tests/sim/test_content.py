@@ -48,12 +48,14 @@ def test_copies_are_proportional_to_a_power_of_popularity(
 
 def test_square_root_replication_beats_uniform_and_proportional() -> None:
     popularity, nodes, budget = zipf(50, 1.0), 2000, 5000
-    cost = {
-        name: place(
+    cost = {}
+    for name in "uniform", "proportional", "square-root":
+        content = place(
             popularity, replicate(popularity, budget, name, nodes), nodes, 7
-        ).expected_probes()
-        for name in ("uniform", "proportional", "square-root")
-    }
+        )
+        # A search probes random peers until one has the file.
+        pairs = zip(content.popularity, content.copies, strict=True)
+        cost[name] = sum(share * (nodes - 1) / copies for share, copies in pairs)
 
     # Closed forms of Cohen and Shenker: m / rho, twice, and (sum sqrt q)^2 / rho.
     density = budget / (nodes - 1)

@@ -94,22 +94,6 @@ class Ledger:
         frame["share"] = frame["bytes"] / max(self.wire_bytes, 1)
         return frame
 
-    def types_to_pandas(self) -> pd.DataFrame:
-        """Return a table of node counts and packet counts per message type."""
-        rows = [
-            (
-                kind,
-                sent.messages,
-                sent.payload_bytes,
-                captured.messages,
-                captured.payload_bytes,
-            )
-            for kind, (sent, captured) in self.by_type.items()
-        ]
-        columns = ["type", "said", "said_bytes", "seen", "seen_bytes"]
-        frame: pd.DataFrame = load("pandas", CAPTURES).DataFrame(rows, columns=columns)
-        return frame
-
     def _rows(self) -> list[Line]:
         whole = Line("", "on the wire", self.packets, self.wire_bytes)
         rest = Line("", "residue", 0, self.residue_bytes, self.doubts)

@@ -122,11 +122,12 @@ def test_counters_equal_the_captures_ledger(
             cluster.kill(one.name for one in cluster if one.state != "dead")
         after = total(one.counters for one in cluster).sent
         assert cluster.run.departed
-    table = packets.ledger().types_to_pandas().set_index("type")
+    by_type = packets.ledger().by_type
     for kind, tally in after.items():
         earlier = before[kind].payload_bytes if kind in before else 0
-        assert tally.payload_bytes - earlier == table.seen_bytes[kind] > 0
-    assert table.said_bytes.equals(table.seen_bytes)
+        assert tally.payload_bytes - earlier == by_type[kind][1].payload_bytes > 0
+    for sent, captured in by_type.values():
+        assert sent.payload_bytes == captured.payload_bytes
     assert packets.ledger().residue_bytes == 0
     assert packets.balance.closes
     assert packets.balance.unasked == []

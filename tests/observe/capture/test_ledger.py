@@ -237,7 +237,7 @@ def test_ledger_can_be_printed_and_tabulated(tmp_path: Path) -> None:
     assert table.what.tolist()[-2:] == ["on the wire", "residue"]
     assert table.share.tolist()[-2:] == [1.0, 0.0]
     assert found._repr_html_() == f"<pre>{found}</pre>"
-    assert found.types_to_pandas().seen.tolist() == [1]
+    assert [captured.messages for _, captured in found.by_type.values()] == [1]
     assert repr(found) == (
         f"<Ledger: {len(PING)} bytes said, {len(PING) + 42} on the wire, residue 0>"
     )
