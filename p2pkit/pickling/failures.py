@@ -11,7 +11,7 @@ from p2pkit.introspection.named_values import names_in
 from p2pkit.introspection.sources import source_of
 from p2pkit.introspection.type_hints import signature
 from p2pkit.introspection.user_code import variables_of
-from p2pkit.pickling import recipes
+from p2pkit.pickling import reconstruction
 from p2pkit.pickling.pickler import (
     REMEDY,
     Pickler,
@@ -22,8 +22,8 @@ from p2pkit.pickling.pickler import (
 
 
 def find_recipes(
-    pickler: Pickler, known: dict[int, recipes.Recipe]
-) -> dict[int, recipes.Recipe]:
+    pickler: Pickler, known: dict[int, reconstruction.Recipe]
+) -> dict[int, reconstruction.Recipe]:
     """Return recipes for more of the values that have stopped a pickler, by id."""
     candidates = {id(value): value for _, value in _variables(pickler)}
     candidates |= {id(kind): kind for kind in pickler.classes}
@@ -32,9 +32,11 @@ def find_recipes(
         if key in known or key in pickler.left_out:
             continue
         is_sent_class = isinstance(value, type) and value in pickler.classes
-        parts = recipes.own_attributes(value).values() if is_sent_class else [value]
+        parts = (
+            reconstruction.own_attributes(value).values() if is_sent_class else [value]
+        )
         if any(map(problem, parts)):
-            recipe = recipes.find(value, lambda part: not problem(part))
+            recipe = reconstruction.find(value, lambda part: not problem(part))
             if recipe is not None:
                 found[key] = recipe
     return found
@@ -85,7 +87,7 @@ def _suspects(pickler: Pickler, packed: Any) -> Iterator[tuple[str, Any]]:
     for function in pickler.functions:
         yield from _bound_values(function)
     for kind in pickler.classes:
-        for name, value in recipes.own_attributes(kind).items():
+        for name, value in reconstruction.own_attributes(kind).items():
             yield f"{kind.__module__}.{kind.__qualname__}.{name}", value
     for part in packed if isinstance(packed, tuple) else [packed]:
         if isinstance(part, msgspec.Struct):

@@ -34,12 +34,12 @@ from p2pkit.introspection.user_code import is_user_module
 from p2pkit.observe.values import ATOMIC_TYPES, struct_reducer
 from p2pkit.pickling import (
     classes,
-    generated,
-    generators,
     interpreter,
     modules,
     patches,
-    recipes,
+    protobuf,
+    random_state,
+    reconstruction,
     registrations,
     resources,
     unpickling,
@@ -81,7 +81,9 @@ class Receivers:
     sent: set[type] = field(default_factory=set)  # kept, since replies refer to them
     class_pickles: dict[type, bytes] = field(default_factory=dict)
     is_thorough: bool = False  # whether to try each optional variable with its code
-    remade: dict[int, recipes.Recipe] = field(default_factory=dict)  # by the value's id
+    remade: dict[int, reconstruction.Recipe] = field(
+        default_factory=dict
+    )  # by the value's id
 
 
 def is_plain(value: Any, depth: int = 3) -> bool:
@@ -164,8 +166,8 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
             self.dump(functools.partial(interpreter.adopt, interpreter.current()))
         if self._is_setup and self._generators:
             copied = list(self._generators)
-            unseeded = generators.without_seed(copied, self.uses.copies)
-            self.dump(functools.partial(generators.receive, copied, unseeded))
+            unseeded = random_state.without_seed(copied, self.uses.copies)
+            self.dump(functools.partial(random_state.receive, copied, unseeded))
         if self.uses.names & IMPORTS and not self._is_reply:
             loaded = filter(is_user_module, list(sys.modules))
             self.dump(functools.partial(modules.refuse_files, list(loaded)))
@@ -175,7 +177,7 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
         if not (self._is_setup or self.functions or self.uses.copies):
             return data
         wanted = [name for x in self._packages for name in self.uses.submodules(x)]
-        descriptors = generated.descriptors() if is_first else {}
+        descriptors = protobuf.descriptors() if is_first else {}
         parts = self._lines, constants, descriptors, wanted, data
         sender = modules.process_id()
         return pickle.dumps(Call(unpickling.load, sender, self._is_setup, *parts))
@@ -278,7 +280,13 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
     def _call_of_recipe(self, value: Any) -> tuple[Any, ...]:
         recipe = self._receivers.remade[id(value)]
         args = self._arguments_of_run(recipe.statements)
-        return recipes.remake, recipe.name, recipe.outline, list(recipe.copied), *args
+        return (
+            reconstruction.remake,
+            recipe.name,
+            recipe.outline,
+            list(recipe.copied),
+            *args,
+        )
 
     def _reduce_remade(self, value: Any) -> classes.ReduceTuple:
         make, *args = self._call_of_recipe(value)
@@ -286,7 +294,7 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
             return make, tuple(args)
         self.classes.add(value)
         attributes = self._receivers.remade[id(value)].copied
-        return make, tuple(args), attributes, None, None, recipes.set_attributes
+        return make, tuple(args), attributes, None, None, reconstruction.set_attributes
 
     def _arguments_of_run(self, chosen: Statements) -> tuple[Any, ...]:
         """Return the arguments of `statements.run`, and note what the code needs."""
@@ -370,14 +378,14 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
     def _reduce_instance(self, value: Any) -> Any:
         kind = type(value)
         self._instance_types.add(kind)
-        if name := generators.global_name(value) or interpreter.stream_name(value):
+        if name := random_state.global_name(value) or interpreter.stream_name(value):
             return pkgutil.resolve_name, (name,)
         if kind is _SENTINEL:
             return self._reduce_sentinel(value)
         reduce_resource = resources.reducer_of(kind)
         if reduce_resource and (self._is_setup or self.uses.copies):
             return reduce_resource(value)
-        is_generator = generators.is_generator(value)
+        is_generator = random_state.is_generator(value)
         if is_generator:
             self._generators.append(value)
         reducer = struct_reducer(kind)

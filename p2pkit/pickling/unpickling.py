@@ -10,7 +10,7 @@ from collections.abc import Callable
 from types import CodeType
 from typing import Any
 
-from p2pkit.pickling import classes, generated, modules, patches
+from p2pkit.pickling import classes, modules, patches, protobuf
 
 
 class Call:
@@ -47,7 +47,7 @@ def load(
         return value
     for name in submodules:
         importlib.import_module(name)
-    generated.require_same(descriptors)
+    protobuf.require_same(descriptors)
     if constants:
         patches.receive_constants(constants)
     for step in rest:  # what changes this process waits until all is loaded

@@ -18,7 +18,7 @@ from p2pkit.introspection.library_objects import is_global
 from p2pkit.introspection.named_values import names_in, resolve_lazy_imports
 from p2pkit.introspection.type_hints import get_annotations
 from p2pkit.introspection.user_code import is_library_module, is_user_module
-from p2pkit.pickling import classes, generators, modules, variables, wrappers
+from p2pkit.pickling import classes, modules, random_state, variables, wrappers
 
 _CODE_FIELDS = (
     "co_code", "co_consts", "co_names", "co_varnames", "co_freevars", "co_cellvars",
@@ -59,7 +59,7 @@ class _Describer(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
             return [value.func]
         kinds = (type, FunctionType, ModuleType, wrappers.LRU_CACHE_TYPE)
         if not isinstance(value, kinds):
-            return generators.global_name(value).encode() or None  # not its state
+            return random_state.global_name(value).encode() or None  # not its state
         if id(value) in self._seen:
             return [self._seen[id(value)][0]]
         self._seen[id(value)] = len(self._seen), value

@@ -31,14 +31,14 @@ from p2pkit.harness.sweeps.cache import (
 )
 from p2pkit.harness.sweeps.cells import Cell, as_rows
 from p2pkit.harness.sweeps.warning_log import WarningLog
-from p2pkit.pickling import generators
-from p2pkit.pickling.input_log import InputLog
+from p2pkit.pickling import random_state
 from p2pkit.pickling.modules import library_advice
 from p2pkit.pickling.packing import (
     Packer,
     pack_for_parent,
     unpack,
 )
+from p2pkit.runtime.input_log import InputLog
 
 PRELOADED = ("p2pkit", "numpy", "pandas", "scipy", "networkx")
 """Packages that a worker imports once a cell has, which saves the next ones time."""
@@ -116,7 +116,7 @@ def _run(work: bytes, packed: bytes) -> bytes:
         cell = unpack(packed)
         random.seed(cell["seed"])
         numpy.random.seed(cell["seed"] % 2**32)
-        checks = list(map(_watch_generator, generators.received))
+        checks = list(map(_watch_generator, random_state.received))
         rows = as_rows(function(**cell), cell)
         if has_many_seeds and any(has_drawn() for has_drawn in checks):
             return _failure(SHARED_GENERATOR, *warned)

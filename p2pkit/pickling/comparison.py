@@ -24,7 +24,7 @@ from types import (
 from typing import Any
 
 from p2pkit.introspection.attributes import SCALARS
-from p2pkit.pickling import generators, interpreter, resources
+from p2pkit.pickling import interpreter, random_state, resources
 
 
 def outline(value: Any) -> list[Any]:
@@ -60,7 +60,7 @@ def _name_of(part: Any) -> str:
         return part.__name__
     if part is os.environ:
         return "os:environ"
-    return interpreter.stream_name(part) or generators.global_name(part)
+    return interpreter.stream_name(part) or random_state.global_name(part)
 
 
 def _content(part: Any) -> list[Any]:

@@ -15,7 +15,7 @@ from typing import Any, NamedTuple
 from p2pkit.core import ClusterError
 from p2pkit.introspection.user_code import is_user_module, variables_of
 from p2pkit.pickling import statements
-from p2pkit.pickling.outlines import outline
+from p2pkit.pickling.comparison import outline
 from p2pkit.pickling.statements import Statements
 
 _WRITING_MODE = re.compile(r"[wax][bt+]*")
