@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from p2pkit.classroom.grading import confine
+from p2pkit.classroom.grading.running import confine
 from p2pkit.cluster.processes.namespaces import why_no_routers
 from tests.support.private_network import needs_private_network
 from tests.support.sandbox import needs_sandbox

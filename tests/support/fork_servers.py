@@ -45,5 +45,7 @@ def borrowing_sandbox():
 @pytest.fixture
 def shared_fork_servers(borrowing_sandbox, monkeypatch):
     """Make `Grader` and `sandbox_of` use the file's fork servers."""
-    monkeypatch.setattr("p2pkit.classroom.grading.grader.Sandbox", borrowing_sandbox)
+    monkeypatch.setattr(
+        "p2pkit.classroom.grading.running.grader.Sandbox", borrowing_sandbox
+    )
     monkeypatch.setattr("tests.support.sandbox.Sandbox", borrowing_sandbox)

@@ -5,7 +5,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from p2pkit.classroom.grading.slicing import imported
+from p2pkit.classroom.cells.slicing import imported
 from p2pkit.classroom.labs.lab1_gossip import Config, Learned, Tell
 from p2pkit.classroom.sandbox import isolation
 from p2pkit.classroom.sandbox.child import Cell

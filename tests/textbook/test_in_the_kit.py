@@ -8,8 +8,8 @@ import pytest
 from p2pkit import Cluster, protocols, textbook
 from p2pkit.attacks import Sybil
 from p2pkit.classroom import listing
-from p2pkit.classroom.grading.grader import Grader, Policy
 from p2pkit.classroom.grading.notebooks import Submission
+from p2pkit.classroom.grading.running.grader import Grader, Policy
 from p2pkit.classroom.lab_files import released
 from p2pkit.classroom.labs import find
 from p2pkit.classroom.labs.lab import LabSession

@@ -115,7 +115,7 @@ def probe_libtorrent() -> tuple[str, str, str]:
 
 def probe_grading() -> tuple[str, str, str]:
     """Check whether `p2pkit grade` can isolate student code."""
-    from p2pkit.classroom.grading.visible import why_not_visible
+    from p2pkit.classroom.grading.running.visible import why_not_visible
     from p2pkit.classroom.sandbox.sandbox import why_no_sandbox
     from p2pkit.cli.doctor import package
 

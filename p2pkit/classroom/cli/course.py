@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 if TYPE_CHECKING:
-    from p2pkit.classroom.grading.downloads import Remark
     from p2pkit.classroom.grading.overrides import Overrides
     from p2pkit.classroom.grading.settings import Settings
-    from p2pkit.classroom.grading.submissions import Collection
+    from p2pkit.classroom.grading.submissions.downloads import Remark
+    from p2pkit.classroom.grading.submissions.finding import Collection
 
 
 def path_option(name: str, metavar: str, text: str) -> Any:
@@ -88,7 +88,7 @@ class Classroom:
             self.sheets[slug] = roster_in(lab.gradebook, column)
 
     def _former_ids(self) -> list[str]:
-        from p2pkit.classroom.grading.ledger import Ledger
+        from p2pkit.classroom.grading.submissions.ledger import Ledger
 
         if not (self.settings.out / "ledger/index.json").is_file():
             return []
@@ -108,7 +108,11 @@ class Classroom:
 
     def collection(self) -> Collection:
         """Return the reader of this class's downloads."""
-        from p2pkit.classroom.grading.submissions import Collection, Register, names_in
+        from p2pkit.classroom.grading.submissions.finding import (
+            Collection,
+            Register,
+            names_in,
+        )
 
         settings = self.settings
         former = self.known_ids or ()
@@ -121,7 +125,7 @@ class Classroom:
 
 def prepare_output(out: Path) -> None:
     """Create the output folder, for the teacher's account alone."""
-    from p2pkit.classroom.grading.privacy import make_private
+    from p2pkit.classroom.grading.reports.privacy import make_private
     from p2pkit.cli.guard import warn
 
     notice = make_private(out)

@@ -26,9 +26,9 @@ from p2pkit.classroom.cli.remembered import remember, table_options
 from p2pkit.cli.guard import fail, guarded, say, warn
 
 if TYPE_CHECKING:
-    from p2pkit.classroom.grading.attempts import Attempt, Download
     from p2pkit.classroom.grading.folder import GradesFolder
-    from p2pkit.classroom.grading.submissions import Collection
+    from p2pkit.classroom.grading.submissions.attempts import Attempt, Download
+    from p2pkit.classroom.grading.submissions.finding import Collection
 
 
 @guarded
@@ -104,8 +104,8 @@ def grade(
     """
     from p2pkit.classroom.cli.grading_run import GradingRun, caveats_of
     from p2pkit.classroom.grading.folder import GradesFolder
-    from p2pkit.classroom.grading.grader import Policy
-    from p2pkit.classroom.grading.privacy import new_secret, stored_secret
+    from p2pkit.classroom.grading.reports.privacy import new_secret, stored_secret
+    from p2pkit.classroom.grading.running.grader import Policy
     from p2pkit.classroom.grading.settings import FILE
     from p2pkit.core.libraries import load
 
@@ -237,8 +237,8 @@ def _lock(out: Path, context: typer.Context) -> None:
 
 
 def _explain(folder: GradesFolder, student: str, only: Sequence[str]) -> None:
-    from p2pkit.classroom.grading.earlier import EarlierGrades
-    from p2pkit.classroom.grading.feedback import explanation
+    from p2pkit.classroom.grading.reports.earlier import EarlierGrades
+    from p2pkit.classroom.grading.reports.feedback import explanation
 
     keys = sorted({*folder.histories, *folder.overrides, *folder.chooser.ignored})
     keys = [key for key in keys if key[0].casefold() == student.casefold()]

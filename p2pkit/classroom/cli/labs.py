@@ -111,7 +111,7 @@ def release(
     With a roster, each student gets a folder of personal notebooks, whose parameters
     derive from the course secret. Without one, the notebooks are generic.
     """
-    from p2pkit.classroom.grading.exports import handout_zip
+    from p2pkit.classroom.grading.reports.exports import handout_zip
     from p2pkit.classroom.lab_files import Course
     from p2pkit.classroom.lab_files import release as write_released
     from p2pkit.classroom.lab_files.release import release_to_all
@@ -193,7 +193,7 @@ def similar(
     ] = 0.6,
 ) -> None:
     """Show pairs of submissions that share code side by side; runs none of it."""
-    from p2pkit.classroom.grading.comparison import compare
+    from p2pkit.classroom.grading.reports.comparison import compare
     from p2pkit.classroom.lab_files import released
     from p2pkit.classroom.labs.wording import pluralize
     from p2pkit.runtime.files import save_file

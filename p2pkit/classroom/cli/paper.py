@@ -113,7 +113,11 @@ def paper(
 
 def _name(roster: Roster, student: Student) -> str:
     """Return a student's name; empty if the roster has none."""
-    from p2pkit.classroom.grading.register import FAMILY_NAMES, FULL_NAMES, GIVEN_NAMES
+    from p2pkit.classroom.grading.submissions.register import (
+        FAMILY_NAMES,
+        FULL_NAMES,
+        GIVEN_NAMES,
+    )
 
     given_name = roster.cell(student, GIVEN_NAMES)
     # Beside "Vorname", the column "Name" has the family name.

@@ -16,12 +16,12 @@ import msgspec
 from p2pkit.classroom.form.points import OverridesTable, Subject, one_line
 from p2pkit.classroom.form.settings import Key, Value, change_settings
 from p2pkit.classroom.grading import notebooks
-from p2pkit.classroom.grading.extensions import date_in
-from p2pkit.classroom.grading.ledger import Ledger
 from p2pkit.classroom.grading.overrides import Override
-from p2pkit.classroom.grading.register import full_name
-from p2pkit.classroom.grading.review import Work
+from p2pkit.classroom.grading.reports.review import Work
 from p2pkit.classroom.grading.settings import Settings, settings_in
+from p2pkit.classroom.grading.submissions.extensions import date_in
+from p2pkit.classroom.grading.submissions.ledger import Ledger
+from p2pkit.classroom.grading.submissions.register import full_name
 from p2pkit.classroom.lab_files import Course
 from p2pkit.classroom.lab_files.rosters import Roster, roster_in
 from p2pkit.core import LabError

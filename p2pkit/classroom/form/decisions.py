@@ -16,9 +16,9 @@ from msgspec import structs
 from p2pkit.classroom.form.course import CourseFiles, parse_date
 from p2pkit.classroom.form.settings import Value, change_settings
 from p2pkit.classroom.form.text_file import BOM, TextFile
-from p2pkit.classroom.grading.register import Names, key_of, names_in
-from p2pkit.classroom.grading.report import DECISIONS, PENDING
+from p2pkit.classroom.grading.reports.report import DECISIONS, PENDING
 from p2pkit.classroom.grading.settings import LabSettings
+from p2pkit.classroom.grading.submissions.register import Names, key_of, names_in
 from p2pkit.classroom.lab_files.tables import SEPARATORS, WORKBOOK
 from p2pkit.core import LabError
 

@@ -22,7 +22,7 @@ from p2pkit.classroom.grading.overrides import (
     rows_of,
     sheets_in,
 )
-from p2pkit.classroom.grading.spreadsheets import FORMULA
+from p2pkit.classroom.grading.reports.spreadsheets import FORMULA
 from p2pkit.classroom.lab_files import Course
 from p2pkit.classroom.lab_files.tables import SEPARATORS, WORKBOOK, ZERO_WIDTH
 from p2pkit.core import LabError

@@ -6,10 +6,10 @@ for the first attempt if there was none yet.
 
 from collections.abc import Iterator, Mapping, Sequence
 
-from p2pkit.classroom.grading.attempts import Attempt
-from p2pkit.classroom.grading.choosing import Chooser, History
 from p2pkit.classroom.grading.gradebook import Grade, Lapse
 from p2pkit.classroom.grading.overrides import EVERY_ATTEMPT, Override, Overrides
+from p2pkit.classroom.grading.submissions.attempts import Attempt
+from p2pkit.classroom.grading.submissions.choosing import Chooser, History
 from p2pkit.core import LabError
 
 Key = tuple[str, str]

@@ -12,9 +12,10 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 
 from p2pkit.classroom.experiments import data_frame
-from p2pkit.classroom.grading import notebooks, submissions
+from p2pkit.classroom.grading import notebooks
 from p2pkit.classroom.grading.gradebook import WRITTEN
 from p2pkit.classroom.grading.results import CheckResult, Result, decode_results
+from p2pkit.classroom.grading.submissions import finding
 from p2pkit.classroom.lab_files import Course, export, module_text
 from p2pkit.classroom.lab_files.verify import read_wrong
 from p2pkit.classroom.labs import find
@@ -60,7 +61,7 @@ def sources_of(places: Sequence[str | Path], slug: str) -> dict[str, str]:
     """
     sources: dict[str, str] = {}
     for place in places:
-        for submission in submissions.found([user_path(place)], [slug])[0]:
+        for submission in finding.found([user_path(place)], [slug])[0]:
             if submission.student not in sources:
                 # The grading report gives the reason
                 with suppress(notebooks.Unreadable):

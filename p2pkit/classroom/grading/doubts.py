@@ -13,8 +13,8 @@ from p2pkit.classroom.grading.signs import (
     OtherExercises,
     WrongTicket,
 )
-from p2pkit.classroom.labs._own_labs import is_own_lab
 from p2pkit.classroom.labs.lab import Lab
+from p2pkit.classroom.labs.own_labs import is_own_lab
 
 WITHHELD = "the points are withheld: "
 

@@ -8,23 +8,23 @@ from pathlib import Path
 
 from msgspec import structs
 
-from p2pkit.classroom.grading import extensions
-from p2pkit.classroom.grading.attempts import Attempt, Download
-from p2pkit.classroom.grading.batch import Outcome
 from p2pkit.classroom.grading.bindings import NO_HISTORY, Bindings
-from p2pkit.classroom.grading.choosing import Chooser, History
 from p2pkit.classroom.grading.doubts import withheld
 from p2pkit.classroom.grading.gradebook import Entry, Grade, grade_of
-from p2pkit.classroom.grading.ledger import Ledger
 from p2pkit.classroom.grading.notebooks import Submission
 from p2pkit.classroom.grading.overrides import Override, Overrides
-from p2pkit.classroom.grading.platforms import parse_time
 from p2pkit.classroom.grading.questions import Questions
-from p2pkit.classroom.grading.register import HOURS_LATE, Register
 from p2pkit.classroom.grading.results import Record, Result
+from p2pkit.classroom.grading.running.batch import Outcome
 from p2pkit.classroom.grading.settings import Pairs, Reason, Settings
 from p2pkit.classroom.grading.signs import NeedsPersonal
-from p2pkit.classroom.grading.times import UNKNOWN, Upload
+from p2pkit.classroom.grading.submissions import extensions
+from p2pkit.classroom.grading.submissions.attempts import Attempt, Download
+from p2pkit.classroom.grading.submissions.choosing import Chooser, History
+from p2pkit.classroom.grading.submissions.ledger import Ledger
+from p2pkit.classroom.grading.submissions.platforms import parse_time
+from p2pkit.classroom.grading.submissions.register import HOURS_LATE, Register
+from p2pkit.classroom.grading.submissions.times import UNKNOWN, Upload
 from p2pkit.classroom.lab_files.release import Course
 from p2pkit.core import LabError
 

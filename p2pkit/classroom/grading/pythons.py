@@ -7,9 +7,9 @@ import re
 import sys
 from collections.abc import Callable, Container, Iterator, Sequence
 
+from p2pkit.classroom.cells.syntax import python_of
 from p2pkit.classroom.grading.results import Result
 from p2pkit.classroom.grading.signs import NewerPython
-from p2pkit.classroom.grading.syntax import python_of
 
 NEWEST_MINOR = 15
 """The tables below have the additions of Python 3.12 up to this version."""

@@ -7,14 +7,14 @@ from functools import cached_property
 from msgspec import structs
 
 from p2pkit.classroom.grading.bindings import Bindings
-from p2pkit.classroom.grading.choosing import Guess, History
 from p2pkit.classroom.grading.doubts import Doubt, doubts_about
 from p2pkit.classroom.grading.gradebook import Grade
-from p2pkit.classroom.grading.grader import checks_digest
-from p2pkit.classroom.grading.ledger import Ledger
 from p2pkit.classroom.grading.notebooks import Unreadable, content, digest, notebook
 from p2pkit.classroom.grading.overrides import Override
-from p2pkit.classroom.grading.register import DRAFT
+from p2pkit.classroom.grading.running.grader import checks_digest
+from p2pkit.classroom.grading.submissions.choosing import Guess, History
+from p2pkit.classroom.grading.submissions.ledger import Ledger
+from p2pkit.classroom.grading.submissions.register import DRAFT
 from p2pkit.classroom.lab_files.release import Course
 
 

@@ -11,7 +11,7 @@ from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 import msgspec
 from msgspec import Meta, structs
 
-from p2pkit.classroom.grading.platforms import Platform
+from p2pkit.classroom.grading.submissions.platforms import Platform
 from p2pkit.classroom.lab_files.rosters import STUDENT
 from p2pkit.classroom.lab_files.tables import text_of
 from p2pkit.core import LabError

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator, Mapping
 
-from p2pkit.classroom.labs._extremes import CANDIDATES, extremes
+from p2pkit.classroom.labs.extremes import CANDIDATES, extremes
 from p2pkit.classroom.labs.lab import Lab, ticket_of
 
 

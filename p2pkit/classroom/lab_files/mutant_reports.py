@@ -21,9 +21,9 @@ from p2pkit.classroom.lab_files.mutants import (
     solution_cells,
 )
 from p2pkit.classroom.lab_files.release import names_in
-from p2pkit.classroom.labs._own_labs import examine_loaded
 from p2pkit.classroom.labs.check import GENERIC_TICKET, Check
 from p2pkit.classroom.labs.lab import Lab, as_lab_error
+from p2pkit.classroom.labs.own_labs import examine_loaded
 from p2pkit.core import LabError
 from p2pkit.harness import Finding, Subject, Verdict
 from p2pkit.harness.scenarios.findings import NO_ERROR

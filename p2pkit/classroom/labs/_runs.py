@@ -8,7 +8,7 @@ from typing import Any
 from msgspec import structs
 
 from p2pkit import harness
-from p2pkit.classroom.labs._case_parameters import other_parameters
+from p2pkit.classroom.labs.case_parameters import other_parameters
 from p2pkit.classroom.labs.check import Case, Judge
 from p2pkit.core import Settings
 from p2pkit.harness import Finding, Picture, Rate, Run, Scenario, Subject, Verdict

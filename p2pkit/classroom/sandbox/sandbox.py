@@ -19,7 +19,7 @@ from typing import Any, ClassVar, NoReturn, Self
 
 import msgspec
 
-from p2pkit.classroom.labs._case_parameters import case_ticket
+from p2pkit.classroom.labs.case_parameters import case_ticket
 from p2pkit.classroom.sandbox import guards, isolation, wire, zygote
 from p2pkit.classroom.sandbox.child import Cell
 from p2pkit.classroom.sandbox.isolation import MIB, Allowance, Limits, UsageAccount

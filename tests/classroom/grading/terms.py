@@ -15,9 +15,10 @@ import pytest
 import tomlkit
 from typer.testing import CliRunner
 
-from p2pkit.classroom.grading import choosing, notebooks
-from p2pkit.classroom.grading.batch import Batch, Outcome
+from p2pkit.classroom.grading import notebooks
 from p2pkit.classroom.grading.results import Record, Result, Store
+from p2pkit.classroom.grading.running.batch import Batch, Outcome
+from p2pkit.classroom.grading.submissions import choosing
 from p2pkit.cli.app import app
 
 LABS = ("lab0_wire", "lab1_gossip", "lab2_search")

@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from p2pkit.classroom.grading.feedback import feedback_html
-from p2pkit.classroom.grading.grader import Grader, Policy
 from p2pkit.classroom.grading.notebooks import MAX_BYTES, Submission
+from p2pkit.classroom.grading.reports.feedback import feedback_html
+from p2pkit.classroom.grading.reports.spreadsheets import junit_xml
 from p2pkit.classroom.grading.results import Result, encode_result
-from p2pkit.classroom.grading.spreadsheets import junit_xml
+from p2pkit.classroom.grading.running.grader import Grader, Policy
 from p2pkit.classroom.labs.lab import find
 from p2pkit.classroom.sandbox.isolation import MIB, Limits
 from tests.classroom.grading.cheats import (

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from p2pkit.classroom.grading import ledger
 from p2pkit.classroom.grading.folder import GradesFolder
+from p2pkit.classroom.grading.submissions import ledger
 from tests.classroom.grading.terms import LABS, Term, ids, mark, notebook
 from tests.classroom.grading.uploads import DUE, ROSTER, blackboard, export, upload
 

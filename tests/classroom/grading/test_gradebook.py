@@ -6,10 +6,10 @@ import pytest
 
 from p2pkit.classroom.grading.gradebook import Entry, grade_of
 from p2pkit.classroom.grading.overrides import Override, overrides_in
-from p2pkit.classroom.grading.platforms import Label
 from p2pkit.classroom.grading.results import Record, Result
 from p2pkit.classroom.grading.settings import Settings, settings_in
-from p2pkit.classroom.grading.times import Interval, unix_time
+from p2pkit.classroom.grading.submissions.platforms import Label
+from p2pkit.classroom.grading.submissions.times import Interval, unix_time
 from p2pkit.core import LabError
 from tests.classroom.labs.solutions import COURSE
 

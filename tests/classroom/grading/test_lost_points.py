@@ -8,7 +8,7 @@ from pathlib import Path
 import nbformat
 import pytest
 
-from p2pkit.classroom.grading.loading import code_of_history, skipped_note
+from p2pkit.classroom.cells.loading import code_of_history, skipped_note
 from p2pkit.classroom.labs.lab import find
 from tests.classroom.own_lab import rows, run_here
 from tests.classroom.ring_lab import write_ring_lab

@@ -5,8 +5,8 @@ from pathlib import Path
 import nbformat
 import pytest
 
-from p2pkit.classroom.grading.grader import WRONG_TICKET, Grader, Policy
 from p2pkit.classroom.grading.notebooks import Submission
+from p2pkit.classroom.grading.running.grader import WRONG_TICKET, Grader, Policy
 from p2pkit.classroom.lab_files import released
 from p2pkit.classroom.labs.lab import ticket_of
 from tests.classroom.grading.cheats.builders import COURSE, SLUG

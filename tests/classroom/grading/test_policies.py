@@ -16,9 +16,9 @@ import nbformat
 import pytest
 from typer.testing import CliRunner
 
-from p2pkit.classroom.grading.grader import WRONG_TICKET, Grader, Policy
 from p2pkit.classroom.grading.notebooks import Submission
-from p2pkit.classroom.grading.visible import why_not_visible
+from p2pkit.classroom.grading.running.grader import WRONG_TICKET, Grader, Policy
+from p2pkit.classroom.grading.running.visible import why_not_visible
 from p2pkit.classroom.lab_files import Course, read
 from p2pkit.classroom.lab_files.new import new_lab
 from p2pkit.classroom.lab_files.release import export, personalized, run_in_process
@@ -299,7 +299,7 @@ def test_a_stall_in_a_check_on_sockets_costs_no_points(monkeypatch):
 def test_the_limit_on_real_time_withholds_the_grade(tmp_path, monkeypatch):
     (folder := tmp_path / "in/ada").mkdir(parents=True)
     (folder / "lab.ipynb").write_bytes(bytes_of(solved(SLUG)))
-    monkeypatch.setattr("p2pkit.classroom.grading.batch.TIMEOUT_S", 0.01)
+    monkeypatch.setattr("p2pkit.classroom.grading.running.batch.TIMEOUT_S", 0.01)
     monkeypatch.chdir(tmp_path)
 
     CliRunner().invoke(app, ["grade", "in", "--course", str(COURSE.root)])

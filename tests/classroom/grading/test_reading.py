@@ -15,7 +15,7 @@ from p2pkit.classroom.grading.notebooks import (
     content,
     notebook,
 )
-from p2pkit.classroom.grading.submissions import found
+from p2pkit.classroom.grading.submissions.finding import found
 from tests.support.ordinary_user import OrdinaryUser
 
 SLUG = "lab1_gossip"
@@ -112,7 +112,7 @@ def test_unreadable_folder_is_reported(
     said = ordinary_user.python(
         f"""
 from pathlib import Path
-from p2pkit.classroom.grading.submissions import found
+from p2pkit.classroom.grading.submissions.finding import found
 
 closed = Path({str(ordinary_user.home)!r}) / "in" / "ada"
 closed.mkdir(parents=True)

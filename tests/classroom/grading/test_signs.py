@@ -7,9 +7,9 @@ import msgspec
 import pytest
 
 from p2pkit.classroom.grading import signs
-from p2pkit.classroom.grading.migration import with_signs
 from p2pkit.classroom.grading.pythons import newer_errors
 from p2pkit.classroom.grading.results import CaseResult, CheckResult, Record, Result
+from p2pkit.classroom.grading.submissions.migration import with_signs
 from p2pkit.harness import Verdict
 from tests.classroom.grading.uploads import SLUG, upload
 

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from p2pkit.classroom.grading import class_statistics
-from p2pkit.classroom.grading.grader import Grader, Policy
+from p2pkit.classroom.grading.running.grader import Grader, Policy
 from p2pkit.classroom.lab_files import Course, released
 from p2pkit.observe.capture.packets import Packets
 from tests.support.sandbox import needs_sandbox

@@ -11,10 +11,10 @@ import pytest
 from openpyxl import Workbook
 
 from p2pkit.classroom.cli.course import Classroom
-from p2pkit.classroom.grading.batch import Batch, Outcome
-from p2pkit.classroom.grading.exports import handout_zip
-from p2pkit.classroom.grading.register import names_in
+from p2pkit.classroom.grading.reports.exports import handout_zip
+from p2pkit.classroom.grading.running.batch import Batch, Outcome
 from p2pkit.classroom.grading.settings import settings_in
+from p2pkit.classroom.grading.submissions.register import names_in
 from p2pkit.classroom.lab_files.tables import tables_in
 from p2pkit.core import LabError
 from tests.classroom.grading.platforms import (

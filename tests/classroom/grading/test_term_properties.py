@@ -12,8 +12,8 @@ from zoneinfo import ZoneInfo
 
 import pytest
 
-from p2pkit.classroom.grading.ledger import Ledger
 from p2pkit.classroom.grading.notebooks import digest
+from p2pkit.classroom.grading.submissions.ledger import Ledger
 from tests.classroom.grading.platforms import canvas_prefix, moodle_prefix
 from tests.classroom.grading.terms import LABS, Term, mark, notebook
 from tests.support.sizes import large

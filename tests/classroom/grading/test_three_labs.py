@@ -7,7 +7,7 @@ from pathlib import Path
 import nbformat
 import pytest
 
-from p2pkit.classroom.grading.exports import zipped
+from p2pkit.classroom.grading.reports.exports import zipped
 from tests.classroom.grading.platforms import (
     DUE,
     Person,

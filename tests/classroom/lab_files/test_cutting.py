@@ -4,10 +4,10 @@ from pathlib import Path
 
 import pytest
 
-from p2pkit.classroom.grading.grader import Grader, Policy
 from p2pkit.classroom.grading.notebooks import Submission
 from p2pkit.classroom.grading.overrides import override_of
-from p2pkit.classroom.grading.restoring import OTHER_POINTS
+from p2pkit.classroom.grading.running.grader import Grader, Policy
+from p2pkit.classroom.grading.running.restoring import OTHER_POINTS
 from p2pkit.classroom.lab_files import Course, export, marked, released, write
 from p2pkit.classroom.lab_files.cutting import changes, require_complete, stale_texts
 from p2pkit.classroom.lab_files.release import notebook_text, run_in_process

@@ -9,9 +9,9 @@ from typing import Any
 import nbformat.v4
 import pytest
 
-from p2pkit.classroom.grading.grader import Grader, Policy
 from p2pkit.classroom.grading.notebooks import Submission
-from p2pkit.classroom.grading.visible import run_visible
+from p2pkit.classroom.grading.running.grader import Grader, Policy
+from p2pkit.classroom.grading.running.visible import run_visible
 from p2pkit.classroom.lab_files import Course, release, write
 from p2pkit.classroom.lab_files.verify import NO_WORK, Trial, run_trial, trials_of
 from tests.support.sandbox import needs_sandbox

@@ -5,8 +5,8 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from p2pkit.classroom.grading.grader import Grader
 from p2pkit.classroom.grading.notebooks import Submission
+from p2pkit.classroom.grading.running.grader import Grader
 from p2pkit.classroom.lab_files import Course, released
 from p2pkit.classroom.labs import find
 

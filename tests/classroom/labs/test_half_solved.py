@@ -11,8 +11,8 @@ import pytest
 from nbclient import NotebookClient
 from nbformat.v4 import new_code_cell
 
-from p2pkit.classroom.grading.slicing import Program
-from p2pkit.classroom.grading.syntax import python_of
+from p2pkit.classroom.cells.slicing import Program
+from p2pkit.classroom.cells.syntax import python_of
 from p2pkit.classroom.lab_files import released
 from tests.classroom.labs.solutions import COURSE
 from tests.support.kernel_transport import use_unix_sockets

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from p2pkit.classroom.grading.grader import Grader, Policy
 from p2pkit.classroom.grading.notebooks import Submission
+from p2pkit.classroom.grading.running.grader import Grader, Policy
 from p2pkit.classroom.lab_files import marked
 from p2pkit.classroom.labs import find
 from p2pkit.classroom.sandbox.child import Cell

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from p2pkit import Cluster
-from p2pkit.classroom.grading.grader import Grader, Policy
+from p2pkit.classroom.grading.running.grader import Grader, Policy
 from p2pkit.classroom.lab_files import export, released
 from p2pkit.classroom.lab_files.release import run_in_process
 from p2pkit.classroom.lab_files.verify import (

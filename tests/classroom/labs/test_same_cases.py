@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 from msgspec.structs import asdict
 
-from p2pkit.classroom.grading.grader import Grader, Policy
 from p2pkit.classroom.grading.notebooks import Submission
+from p2pkit.classroom.grading.running.grader import Grader, Policy
 from p2pkit.classroom.lab_files import Course
 from p2pkit.classroom.lab_files.fairness import extreme_students
 from p2pkit.classroom.lab_files.release import personalized

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from p2pkit.classroom.grading.grader import Grader, Policy
+from p2pkit.classroom.grading.running.grader import Grader, Policy
 from p2pkit.classroom.lab_files.release import export, personalized, run_in_process
 from p2pkit.classroom.lab_files.verify import points_of, valid_cases
 from p2pkit.classroom.labs import find

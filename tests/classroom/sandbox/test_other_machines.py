@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from p2pkit.classroom.grading import confine
-from p2pkit.classroom.grading.visible import why_not_visible
+from p2pkit.classroom.grading.running import confine
+from p2pkit.classroom.grading.running.visible import why_not_visible
 from p2pkit.classroom.sandbox import isolation
 from p2pkit.classroom.sandbox.child import Cell
 from p2pkit.classroom.sandbox.sandbox import (

@@ -18,9 +18,13 @@ from tests.repository.mutants.sample import Mutant
 from tests.repository.mutants.scratch import read_results
 
 SAMPLE_SIZE = 100
-PACKAGES = "calls", "scenes", "cluster/control", "cluster/room", "classroom/grading"
+PACKAGES = (
+    "calls", "scenes", "cluster/control", "cluster/room", "classroom/grading",
+    "classroom/cells",
+)  # fmt: skip
 TESTS = (
     "tests/classroom/grading", "tests/cluster/room", "tests/calls", "tests/scenes",
+    "tests/classroom/cells",
     "tests/cluster/control", "tests/view/sessions", "tests/classroom/cli/test_grade.py",
     "tests/view/test_guest_view.py", "tests/attacks/test_spoofing_packets.py",
     "tests/textbook/test_copies.py", "tests/classroom/lab_files/test_older_labs.py",

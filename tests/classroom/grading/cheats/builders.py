@@ -11,8 +11,8 @@ from nbformat import from_dict
 from nbformat.v4 import new_code_cell
 
 from p2pkit.classroom.grading.gradebook import Entry, Grade
+from p2pkit.classroom.grading.reports.spreadsheets import csv_of, grades_table
 from p2pkit.classroom.grading.results import Record, Result
-from p2pkit.classroom.grading.spreadsheets import csv_of, grades_table
 from p2pkit.classroom.lab_files import Course, released
 from p2pkit.classroom.lab_files.release import Mark
 

@@ -1,0 +1,243 @@
+"""Which lab's assignment a download is from.
+
+A student may send one lab's notebook to another lab's assignment, which must change no
+grade. A download's lab is evident if the settings tie it to one, or if it is the only
+lab of which most submitters have a notebook. Otherwise the teacher names it. Downloads
+that share an upload are of one assignment, so one answer holds for them all.
+"""
+
+import re
+from collections import defaultdict
+from collections.abc import Iterable, Mapping, Sequence
+from functools import cached_property
+from itertools import combinations
+
+from p2pkit.classroom.grading.settings import Settings
+from p2pkit.classroom.grading.submissions.attempts import Attempt, Download, Sighting
+from p2pkit.classroom.grading.submissions.migration import OldDecisions
+from p2pkit.classroom.grading.submissions.platforms import COLUMNS, Label
+from p2pkit.classroom.grading.submissions.register import Register
+from p2pkit.classroom.grading.submissions.spares import first_by_name
+from p2pkit.classroom.grading.submissions.times import upload_number
+from p2pkit.classroom.lab_files.tables import plain_word
+
+MIXED = (
+    "{} holds notebooks of {}, so {}; name the lab of its "
+    "assignment: grade it with --assignment LAB"
+)
+
+RIVALS = (
+    "{} and {} may be from different assignments, although both hold {}; name the lab "
+    "of each: grade it with --assignment LAB"
+)
+
+
+class Assignments:
+    """Knows the labs of some downloads; `questions` asks about the others."""
+
+    def __init__(
+        self,
+        attempts: Sequence[Attempt],
+        downloads: Mapping[str, Download],
+        register: Register,
+        settings: Settings,
+    ) -> None:
+        self.downloads = downloads
+        self.register = register
+        self.settings = settings
+        self._files: dict[str, list[tuple[Attempt, Sighting]]] = defaultdict(list)
+        for attempt in first_by_name(attempts):
+            for sighting in attempt.sightings:
+                if sighting.download in downloads:
+                    self._files[sighting.download].append((attempt, sighting))
+        self._old = OldDecisions(downloads, self._files)
+        self._downloads_of = {
+            attempt.id: {sighting.download for sighting in attempt.sightings}
+            for attempt in attempts
+        }
+        uploads = {id_: self._uploads(id_) for id_ in self._files}
+        stated = {id_: self._stated_labs(id_) for id_ in self._files}
+        self._labs: dict[str, set[str]] = {}  # by download; empty if it is not evident
+        self._mixed: dict[str, str] = {}  # by download, the question for the teacher
+        self._confirmed: set[str] = set()  # the downloads whose labs were stated
+        for id_ in self._files:
+            same = [
+                other
+                for other in uploads
+                if other == id_ or uploads[other] & uploads[id_]
+            ]
+            labs = stated[id_] or set[str]().union(*(stated[other] for other in same))
+            if labs:
+                self._confirmed.add(id_)
+            self._labs[id_] = labs or self._evident_labs(id_, same)
+        self._entries = {
+            id_: {(attempt.id, sighting.label.entry) for attempt, sighting in files}
+            for id_, files in self._files.items()
+        }
+        self._rivals = {
+            frozenset(pair): question
+            for pair in combinations(sorted(self._files), 2)
+            if (question := self._rivalry(*pair))
+        }
+
+    @cached_property
+    def questions(self) -> list[str]:
+        """What the teacher must state, unless all attempts in a download are marked."""
+        marks = self.settings.attempts
+        marked = {
+            id_
+            for id_, files in self._files.items()
+            if all(attempt.id in marks for attempt, _ in files)
+        }
+        mixed = {text for id_, text in self._mixed.items() if id_ not in marked}
+        rivals = {text for pair, text in self._rivals.items() if not pair & marked}
+        return sorted(mixed | rivals)
+
+    def accepted(self, attempt: Attempt) -> tuple[Sighting, ...]:
+        """Return the sightings of an attempt in its own lab's assignment."""
+        return tuple(
+            sighting
+            for sighting in attempt.sightings
+            if self._is_accepted(attempt, sighting)
+        )
+
+    def sent_to(self, attempt: Attempt) -> set[str]:
+        """Return the labs of the other assignments to which a notebook was sent."""
+        downloads = self._downloads_of[attempt.id] & self._labs.keys()
+        labs = (self._labs[id_] for id_ in downloads)
+        return set[str]().union(*(slugs for slugs in labs if attempt.lab not in slugs))
+
+    def questions_on(self, attempts: Iterable[Attempt]) -> list[str]:
+        """Return the questions about these attempts' downloads of an unknown lab."""
+        ids = {id_ for attempt in attempts for id_ in self._downloads_of[attempt.id]}
+        return sorted(
+            {
+                self._mixed[id_]
+                for id_ in ids & self._mixed.keys()
+                if not self._labs[id_]
+            }
+        )
+
+    def rivalry(self, counts: Attempt, others: Iterable[Attempt]) -> str:
+        """Return a question if the attempt may replace another assignment's attempt."""
+        ours = {sighting.download for sighting in counts.sightings}
+        theirs = {
+            sighting.download
+            for attempt in others
+            if attempt.content != counts.content
+            for sighting in attempt.sightings
+        }
+        questions = [
+            self._rivals.get(frozenset((download, other)), "")
+            for download in ours
+            for other in theirs
+            if not self._old.replaced(download, other)
+        ]
+        return max(questions, default="")
+
+    def _is_accepted(self, attempt: Attempt, sighting: Sighting) -> bool:
+        if sighting.download not in self.downloads:
+            return True
+        if sighting.download in self._old and sighting.download not in self._confirmed:
+            return self._old.accepted(attempt, sighting.download)
+        return attempt.lab in self._labs[sighting.download]
+
+    def _stated_labs(self, id_: str) -> set[str]:
+        """Return a download's labs, as the teacher named them or the settings imply."""
+        if named := self.downloads[id_].labs:
+            return {*named}
+        labels = {sighting.label for _, sighting in self._files[id_]}
+        labs = {slug for label in labels for slug in self.register.assignments(label)}
+        blackboard_titles = {title for label in labels for title in titles(label)}
+        for slug, lab in self.settings.labs.items():
+            column = COLUMNS["Blackboard"].fullmatch(lab.grade_column)
+            title = plain_word(column["name"] if column else lab.grade_column)
+            if title and title in blackboard_titles:
+                labs.add(slug)
+        return labs
+
+    def _evident_labs(self, id_: str, same: list[str]) -> set[str]:
+        """Return the lab of an assignment's downloads; ask if they hold several."""
+        if any(other in self._old for other in same):
+            return self._old.labs(same)
+        downloads = (self.downloads[other] for other in same)
+        fullest = max(
+            downloads, key=lambda download: (len(download.holds), download.name)
+        )
+        if len(fullest.holds) == 1:
+            return {*fullest.holds}
+        submitters = defaultdict(set)
+        for attempt, sighting in (
+            file for other in same for file in self._files[other]
+        ):
+            submitters[attempt.lab].add(sighting.label.text)
+        half = len(set[str]().union(*submitters.values())) / 2
+        common = [slug for slug in submitters if len(submitters[slug]) > half]
+        is_evident = len(common) == 1
+        effect = (
+            f"only {common[0]} is graded" if is_evident else "their grades are withheld"
+        )
+        self._mixed[id_] = MIXED.format(
+            fullest.name, " and ".join(fullest.holds), effect
+        )
+        return {*common} if is_evident else set()
+
+    def _uploads(self, id_: str) -> set[tuple[str, str]]:
+        """Return a download's uploads whose names are specific to one assignment."""
+        return {
+            (attempt.id, sighting.label.entry)
+            for attempt, sighting in self._files[id_]
+            if sighting.label.platform != "ilias"
+            if sighting.label.platform != "moodle"
+            or not self.register.is_group(sighting.label, attempt.lab)
+        }
+
+    def _rivalry(self, download: str, other: str) -> str:
+        """Return a question if two downloads of a lab cannot be of one assignment."""
+        labs = self._labs[download] & self._labs[other]
+        if not labs or {download, other} <= self._confirmed:
+            return ""
+        ours, theirs = self._entries[download], self._entries[other]
+        if any(
+            ours & entries and theirs & entries for entries in self._entries.values()
+        ):
+            return ""  # they share an upload, or a third download has one of each
+        if not _are_unrelated(self._files[download], self._files[other]):
+            return ""
+        names = sorted(self.downloads[id_].name for id_ in (download, other))
+        return RIVALS.format(*names, " and ".join(sorted(labs)))
+
+
+def titles(label: Label) -> list[str]:
+    """Return the readings of Blackboard's assignment title, the shortest first."""
+    return [plain_word(label.text.removesuffix(login)) for login in label.logins]
+
+
+def _are_unrelated(*downloads: list[tuple[Attempt, Sighting]]) -> bool:
+    """Return whether two downloads without a common upload are of two assignments.
+
+    Blackboard and Brightspace name the assignment. Elsewhere a later download has all
+    submitters of an earlier one. Moodle's numbers differ between assignments, so its
+    attempts are never compared across them.
+    """
+
+    def age(files: list[tuple[Attempt, Sighting]]) -> tuple[int, str]:
+        return max((upload_number(sighting), sighting.dated) for _, sighting in files)
+
+    earlier, later = sorted(downloads, key=age)
+    first, second = earlier[0][1].label, later[0][1].label
+    if first.platform != second.platform or first.platform == "moodle":
+        return False
+    if first.platform == "brightspace":
+        return re.split(r"\D", first.text)[1] != re.split(r"\D", second.text)[1]
+    if first.platform == "blackboard":
+        return {*titles(first)}.isdisjoint(titles(second))
+    return bool(_submitters(earlier) - _submitters(later))
+
+
+def _submitters(files: list[tuple[Attempt, Sighting]]) -> set[object]:
+    return {
+        submitter
+        for _, sighting in files
+        for submitter in sighting.label.people or [sighting.label.name]
+    }
