@@ -7,7 +7,7 @@ import pytest
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    "package", ["p2pkit.cluster", "p2pkit.calls", "p2pkit.scenes", "p2pkit.harness"]
+    "package", ["cluster", "calls", "scenes", "harness", "classroom"]
 )
 def test_no_module_is_in_an_import_cycle(package: str) -> None:
     # grimp also counts imports inside functions and under TYPE_CHECKING.
@@ -17,7 +17,7 @@ def test_no_module_is_in_an_import_cycle(package: str) -> None:
         for module in graph.modules
         for imported in graph.find_modules_directly_imported_by(module)
     )
-    ours = {package, *graph.find_descendants(package)}
+    ours = {f"p2pkit.{package}", *graph.find_descendants(f"p2pkit.{package}")}
     groups = nx.strongly_connected_components(imports)
 
     assert imports.has_edge("p2pkit.cluster.cluster", "p2pkit.cluster.control.run")

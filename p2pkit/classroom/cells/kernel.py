@@ -1,7 +1,7 @@
 """Run the checks of a student's notebook on the code that the grader would load."""
 
 from collections.abc import Collection, Iterator
-from typing import Any
+from typing import Any, Protocol
 
 from p2pkit.classroom._compiling import future_imports
 from p2pkit.classroom.cells.loading import (
@@ -11,12 +11,25 @@ from p2pkit.classroom.cells.loading import (
     skipped_note,
 )
 from p2pkit.classroom.cells.slicing import imported
-from p2pkit.classroom.lab_files.release import names_in
-from p2pkit.classroom.labs.check import Case, Check
-from p2pkit.classroom.labs.lab import LABS_PACKAGE, Lab, skip_verdict
+from p2pkit.classroom.cells.syntax import names_in
+from p2pkit.classroom.labs.check import Case, Check, skip_verdict
+from p2pkit.classroom.labs.modules import LABS_PACKAGE
 from p2pkit.classroom.sandbox.child import Cell
 from p2pkit.classroom.sandbox.portable import Reply, Request, run_check
 from p2pkit.harness import Verdict
+
+
+class CheckedLab(Protocol):
+    """What a loader needs of a `Lab`."""
+
+    @property
+    def slug(self) -> str: ...
+    @property
+    def checks(self) -> tuple[Check, ...]: ...
+    @property
+    def all_closed(self) -> tuple[str, ...]: ...
+    def case(self, check_id: str, ticket: str) -> Case: ...
+    def __getitem__(self, check_id: str) -> Check: ...
 
 
 class KernelLoader:
@@ -26,7 +39,7 @@ class KernelLoader:
     them.
     """
 
-    def __init__(self, lab: Lab, history: Any) -> None:
+    def __init__(self, lab: CheckedLab, history: Any) -> None:
         self.lab = lab
         self._history = history
         self.note = ""
@@ -39,7 +52,9 @@ class KernelLoader:
         As in the grader, the visible case of each prerequisite must earn points.
         Nothing runs while a class builds on an old version of an edited cell.
         """
-        code, syntax_errors = code_of_history(self._history.input_hist_raw, self.lab)
+        code, syntax_errors = code_of_history(
+            self._history.input_hist_raw, self.lab.checks
+        )
         cells = _cells_for(check, code) if code.outdated else []
         used = {name for cell in cells for name in names_in(cell.source)}
         if outdated := "; ".join(_outdated_notes(used, code)):
@@ -61,13 +76,13 @@ class KernelLoader:
 
     def is_edited(self, check: Check) -> bool:
         """Return whether the code of a check has changed since its visible case ran."""
-        code, _ = code_of_history(self._history.input_hist_raw, self.lab)
+        code, _ = code_of_history(self._history.input_hist_raw, self.lab.checks)
         cells, _ = self._last.get(check.id, (None, 0.0))
         return cells != _cells_for(check, code)
 
     def outdated_note(self, names: Collection[str]) -> str:
         """Return which of these classes must be defined again to see the last edit."""
-        code, _ = code_of_history(self._history.input_hist_raw, self.lab)
+        code, _ = code_of_history(self._history.input_hist_raw, self.lab.checks)
         return "; ".join(_outdated_notes(names, code))
 
     def _unmet_prerequisite(

@@ -16,9 +16,8 @@ import msgspec
 
 from p2pkit.classroom._compiling import future_features
 from p2pkit.classroom.cells.slicing import Program, Statement
-from p2pkit.classroom.lab_files.release import code_cell_of
+from p2pkit.classroom.cells.syntax import code_cell_of
 from p2pkit.classroom.labs.check import Check
-from p2pkit.classroom.labs.lab import Lab
 from p2pkit.classroom.sandbox.child import Cell
 
 Within = frozenset[int] | None
@@ -43,10 +42,10 @@ class Code(msgspec.Struct, frozen=True):
     skipped: Mapping[str, Sequence[str]] = {}  # by name, what may have changed it
 
 
-def without_experiments(code: Code, lab: Lab) -> Code:
+def without_experiments(code: Code, checks: Collection[Check]) -> Code:
     """Reduce the added cells to the statements that the lab's exercises depend on."""
     program = _program(code.cells)
-    examined = _examined(lab)
+    examined = _examined(checks)
     own = {cell.number for cell in code.cells} - code.added
     kept = set(program.slice(examined, whole=own))
     for within in set(code.before.values()):
@@ -90,7 +89,9 @@ def _first_line(statement: Statement) -> str:
     return ast.unparse(statement.node).partition("\n")[0][:80]
 
 
-def code_of_history(history: Sequence[str], lab: Lab) -> tuple[Code, list[str]]:
+def code_of_history(
+    history: Sequence[str], checks: Collection[Check]
+) -> tuple[Code, list[str]]:
     """Return the code of the cells that a kernel ran, and its syntax errors.
 
     A kernel knows no cell's metadata. So the last cell that defines a name of the lab
@@ -113,10 +114,10 @@ def code_of_history(history: Sequence[str], lab: Lab) -> tuple[Code, list[str]]:
         if last.get(name, number) < number
     }
     cells = _without_definitions(cells, broken)
-    exercises = {last[name] for name in _examined(lab) if name in last}
+    exercises = {last[name] for name in _examined(checks) if name in last}
     added = frozenset(pieces) - exercises
     whole = Code(cells, added=added, outdated=program.outdated_classes())
-    code = without_experiments(whole, lab)
+    code = without_experiments(whole, checks)
     return code, [pieces[number].problem for number in sorted({*broken.values()})]
 
 
@@ -199,5 +200,5 @@ def _program(cells: Sequence[Cell]) -> Program:
     return Program({cell.number: cell.source for cell in cells})
 
 
-def _examined(lab: Lab) -> set[str]:
-    return {name for check in lab for name in check.names}
+def _examined(checks: Collection[Check]) -> set[str]:
+    return {name for check in checks for name in check.names}

@@ -1,10 +1,12 @@
-"""Translate a notebook cell from IPython's syntax to plain Python."""
+"""Translate a notebook cell from IPython's syntax to plain Python, and parse it."""
 
 import ast
 import re
 import textwrap
 import warnings
 from functools import lru_cache
+
+import msgspec
 
 from p2pkit.core.libraries import load
 
@@ -13,6 +15,11 @@ INLINE_MAGICS = frozenset({"time", "prun", "capture"})
 
 MAX_MAGIC_LINES = 60
 """Maximum magic lines per cell; IPython retokenizes the cell for each one."""
+
+MAX_NESTING = 1_000
+"""Maximum depth of a cell's syntax tree. Python's limit is three times that, but
+shrinks with the call stack, so code near it could parse in one place and fail in
+another."""
 
 MAGIC_LINE = re.compile(r"^\s*[%!?,;/]|=\s*[%!]|\?\s*$", re.MULTILINE)
 OPTIONS = re.compile(r"^(\s*(-[lsTD] \S+|--?[a-z][\w-]*)\s)*\s*")
@@ -96,3 +103,55 @@ def _code_of(node: ast.AST) -> str:
         case [str(name), str(), str(body)] if name in INLINE_MAGICS:
             return "\n" + python_of(textwrap.dedent(body).rstrip("\n"))
     return "None"
+
+
+class Piece(msgspec.Struct, frozen=True):
+    """One cell of a student's code."""
+
+    grade_id: str  # the name of the cell
+    source: str  # its code as plain Python; empty if it is not Python
+    problem: str = ""  # the syntax error message; else empty
+
+
+def code_cell_of(grade_id: str, source: str) -> Piece:
+    """Return a cell's code as plain Python, or its syntax error."""
+    text = python_of(source)
+    try:
+        _limit_nesting(ast.parse(text))
+    except (SyntaxError, ValueError, RecursionError, MemoryError) as error:
+        where = getattr(error, "lineno", None)
+        line = f" in line {where}" if where else ""
+        message = getattr(error, "msg", None) or str(error)
+        whose = grade_id if grade_id.startswith("cell ") else f"cell {grade_id}"
+        return Piece(grade_id, "", f"{whose} is not Python{line}: {message}")
+    return Piece(grade_id, text)
+
+
+def _limit_nesting(tree: ast.AST) -> None:
+    """Raise `RecursionError` if code is nested too deeply."""
+    level = [tree]
+    for _ in range(MAX_NESTING):
+        level = [part for node in level for part in ast.iter_child_nodes(node)]
+        if not level:
+            return
+    reason = f"it is nested more than {MAX_NESTING:,} deep"
+    raise RecursionError(reason)
+
+
+def names_in(source: str) -> set[str]:
+    r"""Return the names that a cell defines at top level.
+
+    Examples
+    --------
+    >>> sorted(names_in("class Push: pass\na = b = 1"))
+    ['Push', 'a', 'b']
+    """
+    defined: set[str] = set()
+    for statement in ast.parse(source).body:
+        match statement:
+            case ast.ClassDef() | ast.FunctionDef() | ast.AsyncFunctionDef():
+                defined.add(statement.name)
+            case ast.Assign(targets=targets):
+                names = (n for target in targets for n in ast.walk(target))
+                defined |= {name.id for name in names if isinstance(name, ast.Name)}
+    return defined

@@ -50,11 +50,6 @@ class Amplification:
     received_bytes: int
 
     @property
-    def payload_factor(self) -> float:
-        """Payload bytes received per payload byte sent."""
-        return self.received_bytes / self.sent_bytes
-
-    @property
     def ip_factor(self) -> float:
         """Bytes received per byte sent, including headers, as a link carries them."""
         received = self.received_bytes + spoofing.HEADER_BYTES * self.received

@@ -10,7 +10,7 @@ from p2pkit.classroom.form.decisions import LabDecisions
 from p2pkit.classroom.form.fields import Editor
 from p2pkit.classroom.form.points import REMOVE
 from p2pkit.classroom.grading.overrides import EVERY_ATTEMPT, Override
-from p2pkit.classroom.grading.reports.review import (
+from p2pkit.classroom.grading.written import (
     mark_scheme,
     other_texts,
     question,

@@ -11,7 +11,6 @@ from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 import msgspec
 from msgspec import Meta, structs
 
-from p2pkit.classroom.grading.submissions.platforms import Platform
 from p2pkit.classroom.lab_files.rosters import STUDENT
 from p2pkit.classroom.lab_files.tables import text_of
 from p2pkit.core import LabError
@@ -19,6 +18,11 @@ from p2pkit.runtime.files import user_path
 
 FILE = Path("course.toml")
 """The default settings file, in the current folder."""
+
+Platform = Literal[
+    "", "moodle", "canvas", "blackboard", "brightspace", "gradescope", "ilias"
+]
+"""A learning platform; empty for folders and files that a teacher has named."""
 
 Pairs = tuple[Annotated[tuple[str, ...], Meta(min_length=2)], ...]
 

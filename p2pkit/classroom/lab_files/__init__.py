@@ -1,10 +1,10 @@
 """Lab files: source notebooks, their student releases, and submissions."""
 
+from p2pkit.classroom.cells.syntax import Piece
 from p2pkit.classroom.lab_files.release import (
     Course,
     HiddenCase,
     Mark,
-    Piece,
     check_ids,
     checksum_of,
     export,

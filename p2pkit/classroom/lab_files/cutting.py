@@ -12,12 +12,8 @@ from importlib import import_module
 from symtable import SymbolTable, symtable
 from typing import Any
 
-from p2pkit.classroom.lab_files.release import (
-    GIVEN_TAG,
-    Course,
-    check_ids,
-    code_cell_of,
-)
+from p2pkit.classroom.cells.syntax import code_cell_of
+from p2pkit.classroom.lab_files.release import GIVEN_TAG, Course, check_ids
 from p2pkit.classroom.labs.lab import find
 from p2pkit.core import LabError
 

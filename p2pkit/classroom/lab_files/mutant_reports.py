@@ -12,6 +12,7 @@ import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any
 
+from p2pkit.classroom.cells.syntax import names_in
 from p2pkit.classroom.lab_files.mutants import (
     KINDS,
     Mutant,
@@ -20,7 +21,6 @@ from p2pkit.classroom.lab_files.mutants import (
     mutants_of,
     solution_cells,
 )
-from p2pkit.classroom.lab_files.release import names_in
 from p2pkit.classroom.labs.check import GENERIC_TICKET, Check
 from p2pkit.classroom.labs.lab import Lab, as_lab_error
 from p2pkit.classroom.labs.own_labs import examine_loaded

@@ -4,7 +4,8 @@ from pathlib import Path
 from typing import NamedTuple
 
 from p2pkit.classroom.lab_files.release import Course, marked, read
-from p2pkit.classroom.labs.lab import add_lab_folder, find, slugs
+from p2pkit.classroom.labs.lab import find, slugs
+from p2pkit.classroom.labs.modules import add_lab_folder
 
 
 class Summary(NamedTuple):

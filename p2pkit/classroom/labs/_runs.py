@@ -10,6 +10,7 @@ from msgspec import structs
 from p2pkit import harness
 from p2pkit.classroom.labs.case_parameters import other_parameters
 from p2pkit.classroom.labs.check import Case, Judge
+from p2pkit.classroom.labs.lab import loaded_lab
 from p2pkit.core import Settings
 from p2pkit.harness import Finding, Picture, Rate, Run, Scenario, Subject, Verdict
 from p2pkit.harness.scenarios.runner import StopCondition
@@ -52,8 +53,8 @@ def also_visible(what: str, **given: Any) -> Callable[[Judge], Judge]:
     return decorate
 
 
-def also_highest(what: str, package: Any, **given: Any) -> Callable[[Judge], Judge]:
-    """Like `also_visible`, with the highest parameters of a `package`'s lab.
+def also_highest(what: str, slug: str, **given: Any) -> Callable[[Judge], Judge]:
+    """Like `also_visible`, with the highest parameters of the lab `slug`.
 
     As in a hidden case, `lab.parameters` follows, so code may read a size from it.
     """
@@ -63,8 +64,9 @@ def also_highest(what: str, package: Any, **given: Any) -> Callable[[Judge], Jud
         def with_parameters(subject: Subject, case: Case) -> Verdict:
             if "is_highest" not in case.given:
                 return judge(subject, case)
-            _, ticket = package.LAB._extremes
-            highest = replace(case, parameters=package.LAB.parameters(ticket))
+            lab = loaded_lab(slug)
+            _, ticket = lab._extremes
+            highest = replace(case, parameters=lab.parameters(ticket))
             with other_parameters(ticket):
                 return judge(subject, highest)
 

@@ -27,7 +27,7 @@ from typing import NoReturn
 
 import msgspec
 
-from p2pkit.classroom import labs
+from p2pkit.classroom.labs.modules import LABS_PACKAGE, lab_folders
 from p2pkit.classroom.sandbox import guards, wire
 from p2pkit.classroom.sandbox.child import (
     Cell,
@@ -214,9 +214,9 @@ class Zygote:
 def start_script(module: str, *args: object) -> str:
     """Return a program that calls a module's `main`, with this process's paths."""
     path = [os.path.abspath(folder) for folder in sys.path]
-    places = [os.path.abspath(folder) for folder in labs.__path__]
+    places = [os.path.abspath(folder) for folder in lab_folders()]
     return (
-        f"import sys; sys.path[:] = {path!a}; import {labs.__name__} as labs; "
+        f"import sys; sys.path[:] = {path!a}; import {LABS_PACKAGE} as labs; "
         f"labs.__path__[:] = {places!a}; from {module} import main; main(*{args!a})"
     )
 

@@ -12,9 +12,10 @@ from traitlets.config import Config
 from p2pkit.classroom._compiling import new_namespace
 from p2pkit.classroom.cells.loading import CellChooser
 from p2pkit.classroom.cells.slicing import Program
+from p2pkit.classroom.cells.syntax import code_cell_of
 from p2pkit.classroom.grading.running.restoring import restored
 from p2pkit.classroom.lab_files import marked, released
-from p2pkit.classroom.lab_files.release import code_cell_of, run_in_process
+from p2pkit.classroom.lab_files.release import run_in_process
 from p2pkit.classroom.sandbox.child import compile_cells, run_cell
 from tests.classroom.labs.solutions import COURSE
 

@@ -38,7 +38,7 @@ def test_defense_keeps_amplification_below_one() -> None:
 
     assert len(found) == 8
     assert max(one.ip_factor for one in found) < 1
-    assert max(one.payload_factor for one in found) < 1
+    assert all(one.received_bytes < one.sent_bytes for one in found)
 
 
 def test_swim_and_gnutella_barely_amplify() -> None:

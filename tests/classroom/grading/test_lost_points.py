@@ -123,7 +123,7 @@ def test_a_check_names_a_skipped_statement_that_uses_the_answers_data():
     ]
     history.append("def tick(own, heard=0): return len(steps)")
 
-    code, _ = code_of_history(history, find(LAB))
+    code, _ = code_of_history(history, find(LAB).checks)
 
     note = skipped_note(code, tick_check())
     assert "did not run `list(map(steps.append, [1]))` (In [1])" in note
@@ -137,7 +137,7 @@ def test_a_check_names_a_skipped_statement_that_uses_the_answers_data():
 def test_a_check_does_not_name_a_statement_that_only_reads(reads):
     history = ["steps = []", reads, "def tick(own, heard=0): return len(steps)"]
 
-    code, _ = code_of_history(history, find(LAB))
+    code, _ = code_of_history(history, find(LAB).checks)
 
     assert not skipped_note(code, tick_check())
 

@@ -7,7 +7,7 @@ from types import ModuleType
 import pytest
 
 from p2pkit.classroom import Predict
-from p2pkit.classroom.grading.reports.review import other_texts
+from p2pkit.classroom.grading.written import other_texts
 from p2pkit.classroom.lab_files import released
 from tests.classroom.labs.solutions import COURSE
 

@@ -11,11 +11,12 @@ from xml.etree import ElementTree
 import pytest
 from nbformat.v4 import new_code_cell
 
+from p2pkit.classroom.cells.syntax import names_in
 from p2pkit.classroom.grading.notebooks import Submission
 from p2pkit.classroom.grading.results import CaseResult
 from p2pkit.classroom.grading.running.grader import Examiner, Grader, Policy
 from p2pkit.classroom.lab_files import marked, released, write
-from p2pkit.classroom.lab_files.release import check_ids, mark_of, names_in
+from p2pkit.classroom.lab_files.release import check_ids, mark_of
 from p2pkit.classroom.lab_files.verify import apply_wrong_answer, read_wrong
 from p2pkit.classroom.labs import earned, find
 from p2pkit.harness import Verdict

@@ -12,8 +12,8 @@ from p2pkit import Cluster, Room
 from p2pkit.classroom.lab_files import marked, write
 from p2pkit.classroom.labs import LabSession, find
 from p2pkit.classroom.labs.check_report import NO_PICTURES
-from p2pkit.classroom.labs.lab import LOADED_MODULE
 from p2pkit.classroom.labs.lab1_gossip.wire import MAX_IDS, rumor_id
+from p2pkit.classroom.labs.modules import LOADED_MODULE
 from p2pkit.core import format_address, topologies
 from tests.classroom.labs.solutions import COURSE
 from tests.classroom.labs.solved_classes import NODES, names_of, solved

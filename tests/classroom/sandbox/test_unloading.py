@@ -6,7 +6,8 @@ import sys
 
 import pytest
 
-from p2pkit.classroom.labs.lab import LABS_PACKAGE, find, slugs
+from p2pkit.classroom.labs.lab import find, slugs
+from p2pkit.classroom.labs.modules import LABS_PACKAGE
 
 SEARCH = """
 import gc, json, sys, types

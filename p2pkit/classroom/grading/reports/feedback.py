@@ -10,8 +10,13 @@ from html import escape
 from msgspec import structs
 
 from p2pkit.classroom.grading.gradebook import WRITTEN, Grade
-from p2pkit.classroom.grading.results import CaseResult, CellNote, CheckResult, Result
-from p2pkit.classroom.grading.running.visible import VisibleRun
+from p2pkit.classroom.grading.results import (
+    CaseResult,
+    CellNote,
+    CheckResult,
+    Result,
+    VisibleRun,
+)
 from p2pkit.classroom.labs.check import GENERIC_TICKET, Case, Check, earned
 from p2pkit.classroom.labs.check_report import (
     HINT_LABEL,

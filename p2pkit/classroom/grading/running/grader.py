@@ -18,7 +18,6 @@ from p2pkit.classroom.cells.slicing import imported
 from p2pkit.classroom.grading import notebooks
 from p2pkit.classroom.grading.notebooks import Submission, Unreadable
 from p2pkit.classroom.grading.pythons import NEWEST_MINOR, newer_errors
-from p2pkit.classroom.grading.reports.review import blank_answers
 from p2pkit.classroom.grading.results import CaseResult, CellNote, CheckResult, Result
 from p2pkit.classroom.grading.running.restoring import Restored, restored
 from p2pkit.classroom.grading.signs import (
@@ -28,6 +27,7 @@ from p2pkit.classroom.grading.signs import (
     Sign,
     WrongTicket,
 )
+from p2pkit.classroom.grading.written import blank_answers
 from p2pkit.classroom.lab_files.release import (
     Course,
     HiddenCase,
@@ -41,13 +41,13 @@ from p2pkit.classroom.lab_files.verify import (
 from p2pkit.classroom.labs.check import NOT_UNDERSTOOD, Case, Check, earned
 from p2pkit.classroom.labs.lab import (
     GENERIC_TICKET,
-    LABS_PACKAGE,
     Lab,
     hidden_ticket_of,
     origin_of,
     slugs,
     ticket_of,
 )
+from p2pkit.classroom.labs.modules import LABS_PACKAGE
 from p2pkit.classroom.labs.own_labs import (
     examine_case,
     is_machine_failure,

@@ -14,6 +14,7 @@ import msgspec
 
 from p2pkit.classroom.cells.loading import Code, without_experiments
 from p2pkit.classroom.cells.slicing import Program
+from p2pkit.classroom.cells.syntax import code_cell_of, names_in
 from p2pkit.classroom.grading.notebooks import Unreadable
 from p2pkit.classroom.grading.signs import OtherExercises, OtherPoints, Sign
 from p2pkit.classroom.lab_files.release import (
@@ -23,10 +24,8 @@ from p2pkit.classroom.lab_files.release import (
     Mark,
     check_ids,
     checksum_of,
-    code_cell_of,
     mark_of,
     marked,
-    names_in,
 )
 from p2pkit.classroom.labs.lab import find
 from p2pkit.classroom.sandbox.child import Cell
@@ -287,7 +286,7 @@ def _code(
     added = frozenset(place.number for place in code if place.mark is None) & set(cells)
     unwritten = _unwritten_names(code, cells, originals)
     whole = Code([*cells.values()], before, added, unwritten)
-    needed = without_experiments(whole, find(slug))
+    needed = without_experiments(whole, find(slug).checks)
     for cell in needed.cells:
         names = ", ".join(sorted(names_in(cell.source) & unwritten))
         if names and cell.number in added:

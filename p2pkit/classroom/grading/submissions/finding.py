@@ -25,7 +25,7 @@ from p2pkit.classroom.grading.notebooks import (
     digest,
     file_type_error,
 )
-from p2pkit.classroom.grading.settings import Settings
+from p2pkit.classroom.grading.settings import Platform, Settings
 from p2pkit.classroom.grading.submissions.attempts import (
     ATTACHMENTS,
     Attempt,
@@ -44,12 +44,7 @@ from p2pkit.classroom.grading.submissions.downloads import (
     is_archive,
     is_folder,
 )
-from p2pkit.classroom.grading.submissions.platforms import (
-    METADATA,
-    Label,
-    Platform,
-    labels_of,
-)
+from p2pkit.classroom.grading.submissions.platforms import METADATA, Label, labels_of
 from p2pkit.classroom.grading.submissions.register import Register, Unassigned, names_in
 from p2pkit.classroom.grading.submissions.spares import (
     COPY,

@@ -14,17 +14,13 @@ from contextlib import suppress
 from datetime import datetime
 from itertools import takewhile
 from pathlib import Path
-from typing import Any, Literal, NamedTuple
+from typing import Any, NamedTuple
 
 from p2pkit.classroom.grading.notebooks import Unreadable, content
+from p2pkit.classroom.grading.settings import Platform
 from p2pkit.classroom.lab_files.tables import plain_word
 from p2pkit.core import LabError
 from p2pkit.core.libraries import load
-
-Platform = Literal[
-    "", "moodle", "canvas", "blackboard", "brightspace", "gradescope", "ilias"
-]
-"""A learning platform; empty for folders and files that a teacher has named."""
 
 METADATA = "submission_metadata.yml"
 

@@ -8,13 +8,9 @@ from typing import Any
 
 import msgspec
 
+from p2pkit.classroom.cells.syntax import code_cell_of, names_in
 from p2pkit.classroom.grading.notebooks import MAX_CELL_CHARS, MAX_CODE_CHARS, NEW_LINE
-from p2pkit.classroom.lab_files.release import (
-    checksum_of,
-    code_cell_of,
-    mark_of,
-    names_in,
-)
+from p2pkit.classroom.lab_files.release import checksum_of, mark_of
 from p2pkit.runtime.files import decode_text
 
 

@@ -8,11 +8,11 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from p2pkit.classroom.labs import lab12_break_it
 from p2pkit.classroom.labs._repeatable import same_contents
 from p2pkit.classroom.labs._runs import verdict_on
 from p2pkit.classroom.labs.check import Case, Check, deduction, essential, together
 from p2pkit.classroom.labs.evidence import worst
+from p2pkit.classroom.labs.lab import loaded_lab
 from p2pkit.classroom.labs.lab12_break_it import plans
 from p2pkit.classroom.labs.lab12_break_it.plans import history_of, scenario_of
 from p2pkit.classroom.labs.lab12_break_it.systems import (
@@ -194,7 +194,7 @@ def _bugs(subject: Subject, case: Case) -> Verdict:
     family = case["family"]
     scenarios = _plan_scenarios(subject, case)
     findings = []
-    own: Any = lab12_break_it.LAB.parameters(case._ticket)
+    own: Any = loaded_lab("lab12_break_it").parameters(case._ticket)
     names = {config: name for name, config in lineup(family, own.seed).items()}
     for config in systems_of(family):  # in the same order for all students
         name = names[config]

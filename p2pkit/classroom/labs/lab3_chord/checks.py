@@ -12,7 +12,6 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from p2pkit.classroom.labs import lab3_chord
 from p2pkit.classroom.labs._advice import (
     advice_needs,
     first_advice_only,
@@ -150,7 +149,7 @@ def tests_interval(subject: Subject, case: Case) -> Verdict:
     kind="one peer", names=("handed_over", "within"),
 )  # fmt: skip
 @advice_needs(tests_interval)
-@also_highest("with 24 bits", lab3_chord)
+@also_highest("with 24 bits", "lab3_chord")
 def hands_over_keys(subject: Subject, case: Case) -> Verdict:
     bits = case["bits"]
     rng = seeded(case.seed, "keys")
@@ -384,7 +383,7 @@ def routes_find(subject: Subject, case: Case) -> Verdict:
     kind="one peer", names=RING_DEPS, needs=("2.1",),
 )  # fmt: skip
 @advice_needs(tests_interval)
-@also_highest("with 24 bits", lab3_chord)
+@also_highest("with 24 bits", "lab3_chord")
 def stabilizes(subject: Subject, case: Case) -> Verdict:
     ring = subject.protocol("Ring", wire.SPEC)
     findings: list[Finding] = []
@@ -446,7 +445,7 @@ def stabilizes(subject: Subject, case: Case) -> Verdict:
 )  # fmt: skip
 @advice_needs(routes_find)
 @advice_needs(stabilizes)
-@also_highest("with 24 bits", lab3_chord)
+@also_highest("with 24 bits", "lab3_chord")
 @also_visible("with 13 bits", bits=13)
 def routes_by_fingers(subject: Subject, case: Case) -> Verdict:
     fingered = subject.protocol("Fingered", wire.SPEC)
@@ -1181,7 +1180,7 @@ def survives_crashes(subject: Subject, case: Case) -> Verdict:
     return verdict_on(last, essential(findings, 0), ring_overlay(last))
 
 
-@also_highest("with 24 bits and 5 successors", lab3_chord)
+@also_highest("with 24 bits and 5 successors", "lab3_chord")
 def _check_list_rules(subject: Subject, case: Case) -> Verdict:
     lasting = subject.protocol("Lasting", wire.SPEC)
     rules = (

@@ -5,7 +5,6 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import partial
 from typing import Any
 
-from p2pkit.classroom.labs import lab6_bandwidth
 from p2pkit.classroom.labs._advice import (
     SOCKETS_ADVICE,
     advice_needs,
@@ -262,7 +261,7 @@ def _layer_totals(built: Iterable[BuiltFrame]) -> Counter[str]:
     "4.2", "`on_the_wire` predicts the bytes of a message on a TCP stream", points=6,
     kind="cost", names=("on_the_wire",), runs=20,
 )  # fmt: skip
-@also_highest("with an MTU of 1,500", lab6_bandwidth)
+@also_highest("with an MTU of 1,500", "lab6_bandwidth")
 def predicts_wire_bytes(subject: Subject, case: Case) -> Verdict:
     mtu = case["mtu"]
     rng = seeded(case.seed, "sizes")

@@ -3,7 +3,6 @@
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, NamedTuple
 
-from p2pkit.classroom.labs import lab7_sybil_eclipse
 from p2pkit.classroom.labs._advice import (
     SOCKETS_ADVICE,
     advice_needs,
@@ -117,7 +116,7 @@ networks); N would be off by far more."""
     "1.1", "`grind` keeps the key pairs whose ids are nearest to the key", points=4,
     kind="one peer", names=("grind",), key_pairs=TRIES,
 )  # fmt: skip
-@also_highest("with 10 tries for 10 slots", lab7_sybil_eclipse, key_pairs=10)
+@also_highest("with 10 tries for 10 slots", "lab7_sybil_eclipse", key_pairs=10)
 def grinds_ids(subject: Subject, case: Case) -> Verdict:
     key = seeded(case.seed, "key").getrandbits(ID_BITS)
     slots = case["slots"]

@@ -1,18 +1,13 @@
-"""Messages, settings, id functions and the lookup of lab 7."""
+"""Messages, settings and id functions of lab 7."""
 
-from collections.abc import Callable, Sequence
 from hashlib import blake2b
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 
 from msgspec import Meta
 
 from p2pkit.core import Contact, Event, Message, MsgpackCodec, Rng, Settings
 from p2pkit.harness import ProtocolSpec
 from p2pkit.harness.scenarios.id_format import IdFormat
-
-if TYPE_CHECKING:
-    from p2pkit.classroom.labs.lab7_sybil_eclipse.keeper import Keeper
-
 
 ID_BITS = 32
 """Id length: short enough that an attacker can try thousands of ids instantly."""
@@ -201,106 +196,3 @@ LIAR_SPEC = ProtocolSpec(
 def config_of(case: Any, **changes: Any) -> Config:
     """Return the node settings for a test case."""
     return Config.of(Config(k=case["k"]), **changes)
-
-
-class Walk:
-    """One path of a lookup; it starts on construction and ends exactly once.
-
-    Parameters
-    ----------
-    node : Keeper
-        The node that runs the lookup.
-    key : int
-        The target.
-    start : list of Contact
-        The initial contacts; only the first `k` are used.
-    asked : dict of int to Contact
-        Peers that any path has queried, by id; they are skipped. Updated in place.
-    on_end : callable
-        Called with this object when the path ends.
-
-    Attributes
-    ----------
-    value : bytes
-        The value found, or empty.
-    """
-
-    def __init__(
-        self,
-        node: Keeper,
-        key: int,
-        start: Sequence[Contact],
-        asked: dict[int, Contact],
-        on_end: Callable[[Walk], None],
-    ) -> None:
-        self.node = node
-        self.key = key
-        self.on_end = on_end
-        self.value = node.values.get(key, b"")
-        self.asked = asked
-        self.requests_left = node.config.asks
-        self.known: dict[int, Contact] = {}
-        self.responded: dict[int, Contact] = {}
-        self.in_flight: dict[int, Contact] = {}
-        self.is_over = False
-        self._add(node.thin(start)[: node.config.k])
-        self._step()
-
-    def nearest(self) -> list[Contact]:
-        """Return the `k` closest peers that have responded, closest first."""
-        return self._closest(self.responded)
-
-    def _add(self, contacts: Sequence[Contact]) -> None:
-        for contact in contacts:
-            # Skip peers queried on another path, or that timed out on this one.
-            is_new = contact.id not in self.known and contact.id not in self.asked
-            if is_new and contact.id != self.node.ctx.me.id and self.node.fits(contact):
-                self.known[contact.id] = contact
-
-    def _closest(self, among: dict[int, Contact]) -> list[Contact]:
-        near = sorted(among.values(), key=lambda contact: contact.id ^ self.key)
-        return self.node.thin(near)[: self.node.config.k]
-
-    def _step(self) -> None:
-        """Query the closest peers not yet queried, or end the path."""
-        if self.is_over:
-            return
-        if not self.value:
-            for contact in self._closest(self.known):
-                if (
-                    len(self.in_flight) == self.node.config.alpha
-                    or not self.requests_left
-                ):
-                    break
-                if contact.id not in self.asked:
-                    self._ask(contact)
-        if not self.in_flight or self.value:
-            self.is_over = True
-            self.on_end(self)
-
-    def _ask(self, contact: Contact) -> None:
-        self.requests_left -= 1
-        self.asked[contact.id] = self.in_flight[contact.id] = contact
-        self.node.ask(
-            contact.address,
-            Find,
-            (self.key,),
-            lambda answer: self._on_answer(contact, answer),
-            lambda: self._on_silence(contact),
-        )
-
-    def _on_answer(self, contact: Contact, answer: Found | Pong) -> None:
-        if not isinstance(answer, Found) or answer.me != contact.id:
-            self._on_silence(contact)  # a different node has that address
-            return
-        del self.in_flight[contact.id]
-        self.responded[contact.id] = contact
-        if answer.value and key_of(answer.value) == self.key:
-            self.value = answer.value
-        self._add(answer.peers)
-        self._step()
-
-    def _on_silence(self, contact: Contact) -> None:
-        del self.in_flight[contact.id]
-        self.known.pop(contact.id, None)
-        self._step()

@@ -12,8 +12,8 @@ from p2pkit.classroom.grading.reports.feedback import (
     summary,
 )
 from p2pkit.classroom.grading.results import CaseResult, CheckResult, Record, Result
-from p2pkit.classroom.labs.check import Check
-from p2pkit.classroom.labs.lab import Lab, find, skip_verdict
+from p2pkit.classroom.labs.check import Check, skip_verdict
+from p2pkit.classroom.labs.lab import Lab, find
 from p2pkit.harness import Chart, Curve, Finding, Overlay, Verdict, apart
 from p2pkit.harness.scenarios.student_errors import StudentError
 

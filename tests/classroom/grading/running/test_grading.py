@@ -10,7 +10,7 @@ from p2pkit.classroom.grading.notebooks import Submission
 from p2pkit.classroom.grading.results import Result
 from p2pkit.classroom.grading.running.grader import Examiner, Grader, Policy
 from p2pkit.classroom.lab_files import Course, released
-from p2pkit.classroom.labs.lab import LABS_PACKAGE
+from p2pkit.classroom.labs.modules import LABS_PACKAGE
 from p2pkit.classroom.sandbox.sandbox import Sandbox
 from tests.support.sandbox import needs_sandbox
 

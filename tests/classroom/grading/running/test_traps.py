@@ -7,8 +7,9 @@ from pathlib import Path
 import pytest
 from nbformat.v4 import new_code_cell, new_notebook
 
+from p2pkit.classroom.grading.results import VisibleRun
 from p2pkit.classroom.grading.running.confine import FOLDERS, WALLS_FILE
-from p2pkit.classroom.grading.running.visible import VisibleRun, run_visible
+from p2pkit.classroom.grading.running.visible import run_visible
 from tests.support.sandbox import needs_sandbox
 
 pytestmark = [

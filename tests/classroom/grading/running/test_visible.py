@@ -12,15 +12,16 @@ import pytest
 from p2pkit.classroom.grading.gradebook import Entry, Grade
 from p2pkit.classroom.grading.reports.feedback import feedback_html
 from p2pkit.classroom.grading.reports.spreadsheets import grades_table
-from p2pkit.classroom.grading.results import CheckResult, Record, Result
+from p2pkit.classroom.grading.results import (
+    CheckResult,
+    CheckRun,
+    Record,
+    Result,
+    VisibleRun,
+)
 from p2pkit.classroom.grading.running import confine, visible
 from p2pkit.classroom.grading.running.confine import SHARED_MEMORY
-from p2pkit.classroom.grading.running.visible import (
-    CheckRun,
-    VisibleRun,
-    run_visible,
-    why_not_visible,
-)
+from p2pkit.classroom.grading.running.visible import run_visible, why_not_visible
 from p2pkit.classroom.lab_files import marked
 from p2pkit.classroom.labs import find
 from tests.classroom.grading.cheats.builders import cell, insert_cell, solved, stub
