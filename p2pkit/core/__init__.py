@@ -29,7 +29,7 @@ from p2pkit.core.context import (
     Timer,
 )
 from p2pkit.core.delivery import message_id, require_payload
-from p2pkit.core.driver import Counters, Node, NodeState, Sighting, Tally, Tap
+from p2pkit.core.driver import Counters, Node, NodeState, Observation, Tally, Tap
 from p2pkit.core.errors import (
     CaptureError,
     ClusterError,
@@ -120,6 +120,7 @@ __all__ = [
     "NoSocketLeft",
     "Node",
     "NodeState",
+    "Observation",
     "Operation",
     "P2PError",
     "PeerUnreachable",
@@ -134,7 +135,6 @@ __all__ = [
     "Requests",
     "Rng",
     "Settings",
-    "Sighting",
     "SpawnFailed",
     "Step",
     "StreamContext",

@@ -4,7 +4,7 @@ import random
 
 import pytest
 
-from p2pkit.core import Sighting, format_address
+from p2pkit.core import Observation, format_address
 from p2pkit.observe.frames import MessageTransit, decoded, pair
 from tests.support.pinger import Ping, Pinger
 
@@ -17,15 +17,15 @@ def name_of(address):
 
 
 def sent(at_s, data=b"x", node="n00", to=TWO):
-    return Sighting(at_s, node, to, "sent", "Ping", data)
+    return Observation(at_s, node, to, "sent", "Ping", data)
 
 
 def received(at_s, data=b"x", node="n01", sender=ONE):
-    return Sighting(at_s, node, sender, "heard", "Ping", data)
+    return Observation(at_s, node, sender, "heard", "Ping", data)
 
 
 def lost(at_s, reason, data=b"x", node="n00", peer=TWO):
-    return Sighting(at_s, node, peer, "lost", "", data, reason)
+    return Observation(at_s, node, peer, "lost", "", data, reason)
 
 
 def times(flights):

@@ -35,11 +35,11 @@ from p2pkit.core import (
     Dropped,
     LocalProtocolError,
     Node,
+    Observation,
     Operation,
     P2PError,
     Protocol,
     Record,
-    Sighting,
     Targets,
     TransportError,
 )
@@ -533,7 +533,7 @@ class Population:
         """Return how many messages were sent since watching began."""
         return self._active_telemetry.total()
 
-    def do_recent(self, name: str) -> list[Sighting]:
+    def do_recent(self, name: str) -> list[Observation]:
         """Return the most recent sampled messages of a node."""
         return self._active_telemetry.sampler.recent(name)
 

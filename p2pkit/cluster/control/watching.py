@@ -20,7 +20,7 @@ from p2pkit.cluster.telemetry.reporter import (
     UpdateBuilder,
     sum_tallies,
 )
-from p2pkit.core import ClusterError, Codec, Sighting
+from p2pkit.core import ClusterError, Codec, Observation
 from p2pkit.core.complete_graph import as_others
 from p2pkit.observe.frames import DownloadProgress, MessageTransit, pair
 from p2pkit.observe.snapshot import NodeSnapshot
@@ -177,7 +177,7 @@ def _update_from_snapshot(record: NodeRecord, snapshot: NodeSnapshot) -> Any:
 DEFAULT_LIMIT = 10_000
 """Default maximum number of messages that a window records."""
 
-SIGHTINGS_PER_MESSAGE = 3
+OBSERVATIONS_PER_MESSAGE = 3
 """Observations budgeted per message: sent, received, and lost or duplicated."""
 
 
@@ -210,7 +210,7 @@ class MessageWindow:
         self._on_wire = on_wire
         self._read_totals = read_totals
         self._totals: list[Totals] = []  # at the start and at the end
-        self._sightings: list[Sighting] = []
+        self._observations: list[Observation] = []
         self._flights: list[MessageTransit] | None = None
         self._before = self._after = 0
         self._lock = threading.Lock()
@@ -220,7 +220,7 @@ class MessageWindow:
         builder = self._watching.frame_builder
         if self.limit:  # counting alone needs no watcher, which would slow the run
             watching.join(self)
-            builder.windows.append(self.add_sightings)
+            builder.windows.append(self.add_observations)
             self._before = sum(watching.request_all("listen", self.limit))
         self._totals = [self._read_totals()]
         return self
@@ -240,7 +240,7 @@ class MessageWindow:
                 self._totals.append(self._read_totals())
                 watching.request_all("flush")
         finally:
-            builder.windows.remove(self.add_sightings)
+            builder.windows.remove(self.add_observations)
             if not builder.windows:
                 watching.request_all("unlisten")
             watching.leave(self)
@@ -279,11 +279,11 @@ class MessageWindow:
             raise ClusterError(reason)
         return float((payload_bytes + header_bytes * messages) / uptime_s)
 
-    def add_sightings(self, sightings: list[Sighting]) -> None:
+    def add_observations(self, observations: list[Observation]) -> None:
         """Add the sends, receipts and losses that hosts saw, up to the limit."""
         with self._lock:
-            capacity = SIGHTINGS_PER_MESSAGE * self.limit - len(self._sightings)
-            self._sightings += sightings[: max(0, capacity)]
+            capacity = OBSERVATIONS_PER_MESSAGE * self.limit - len(self._observations)
+            self._observations += observations[: max(0, capacity)]
             self._flights = None
 
     @property
@@ -292,7 +292,7 @@ class MessageWindow:
         with self._lock:
             if self._flights is None:
                 names = self._watching.frame_builder.names
-                self._flights = pair(self._sightings, names.of_address)[: self.limit]
+                self._flights = pair(self._observations, names.of_address)[: self.limit]
             return list(self._flights)
 
     @property

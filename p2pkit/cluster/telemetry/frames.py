@@ -186,7 +186,7 @@ class FrameBuilder:
             for mark in news.marks:
                 self._mark_message(mark)
             for window in self.windows:
-                window(news.sightings)
+                window(news.observations)
 
     def on_record(self, record: Record) -> None:
         """Keep an event for the drawing, and mark the steps of a lookup."""

@@ -16,7 +16,7 @@ from typing import Any
 import msgspec
 
 from p2pkit.cluster.telemetry.default_drawing import look_function
-from p2pkit.core import Address, Contact, Counters, Edge, Node, Sighting, Tally
+from p2pkit.core import Address, Contact, Counters, Edge, Node, Observation, Tally
 from p2pkit.core.complete_graph import Members, Others, as_others
 from p2pkit.core.description import Look
 from p2pkit.core.driver import NodeState
@@ -73,7 +73,7 @@ class HostUpdate(msgspec.Struct, array_like=True):
     unlinked: bytes = b""
     marks: list[SampledMessage] = []
     let_go: int = 0
-    sightings: list[Sighting] = []
+    observations: list[Observation] = []
     holdings: dict[str, DownloadProgress] = {}
     looks: dict[str, bytes] = {}  # from `read_look`
 
@@ -121,16 +121,16 @@ class UpdateBuilder:
                 flat.extend((number, kind, contact))
 
     def build(
-        self, marks: list[SampledMessage], let_go: int, sightings: list[Sighting]
+        self, marks: list[SampledMessage], let_go: int, observations: list[Observation]
     ) -> HostUpdate | None:
         """Return the collected update; None if it is empty."""
-        if not (self._nodes or self.looks or marks or let_go or sightings):
+        if not (self._nodes or self.looks or marks or let_go or observations):
             return None
         contacts = _pack_contacts(self._contacts)
         kinds = list(self._kinds)
         graph = contacts, kinds, self._linked.tobytes(), self._unlinked.tobytes()
         return HostUpdate(
-            self._nodes, *graph, marks, let_go, sightings, self.holdings, self.looks
+            self._nodes, *graph, marks, let_go, observations, self.holdings, self.looks
         )
 
 
@@ -358,10 +358,10 @@ class Telemetry:
         if maker.changes_picture:
             self._calm_ticks = 0
         self._builder = UpdateBuilder()
-        marks, sampled, sightings = self.sampler.take()
+        marks, sampled, observations = self.sampler.take()
         let_go = self.sent - self._reported_sent - sampled
         self._reported_sent = self.sent
-        return maker.build(marks, let_go, sightings)
+        return maker.build(marks, let_go, observations)
 
     def total(self) -> int:
         """Return the messages sent since watching began, across restarts."""
@@ -554,13 +554,13 @@ class Sampler:
     ) -> None:
         self.sample = sample
         self.pairs: dict[tuple[str, Address, type], list[int]] = {}
-        self._recent = defaultdict[str, deque[Sighting]](
+        self._recent = defaultdict[str, deque[Observation]](
             lambda: deque(maxlen=MAX_RECENT)
         )
         self._nodes = nodes
         self._now = now
         self._marks: list[SampledMessage] = []
-        self._sightings: list[Sighting] = []
+        self._observations: list[Observation] = []
         self._sampled = self._window_left = 0
         self._exact_until_s = 0.0
         self._start_batch()
@@ -569,7 +569,7 @@ class Sampler:
     def is_light(self) -> bool:
         """Whether all messages of this tick were sampled, and no window is open."""
         has_quota = self._send_quota > 0 and self._receive_quota > 0
-        return has_quota and not (self._window_left or self._sightings)
+        return has_quota and not (self._window_left or self._observations)
 
     def sent(self, node: Node, to: Address, message: Any, data: bytes) -> None:
         """Count a sent message, and sample it if the batch's quota allows."""
@@ -589,25 +589,27 @@ class Sampler:
     def heard(self, node: Node, sender: Address, message: Any, data: bytes) -> None:
         """Sample a received message."""
         kind = message.__class__.__name__
-        sighting = Sighting(self._now(), node.name, sender, "heard", kind, data)
-        self._store_sighting(sighting)
+        observation = Observation(self._now(), node.name, sender, "heard", kind, data)
+        self._store_observation(observation)
         self._receive_quota -= 1
         if self._receive_quota <= 0:
             self._update_flags()
 
     def lost(self, node: Node, peer: Address, data: bytes, reason: str) -> None:
         if self._is_sampling or self._window_left:
-            sighting = Sighting(self._now(), node.name, peer, "lost", "", data, reason)
-            self._store_sighting(sighting)
+            observation = Observation(
+                self._now(), node.name, peer, "lost", "", data, reason
+            )
+            self._store_observation(observation)
 
-    def take(self) -> tuple[list[SampledMessage], int, list[Sighting]]:
+    def take(self) -> tuple[list[SampledMessage], int, list[Observation]]:
         """Return the sampled messages, their count, and the observed events.
 
         They cover the time since the last call. A new batch begins.
         """
-        taken = self._marks, self._sampled, self._sightings
+        taken = self._marks, self._sampled, self._observations
         self._marks = []
-        self._sightings = []
+        self._observations = []
         self._start_batch()
         return taken
 
@@ -621,7 +623,7 @@ class Sampler:
         self._window_left = 0
         self._update_flags()
 
-    def recent(self, name: str) -> list[Sighting]:
+    def recent(self, name: str) -> list[Observation]:
         """Return the most recent sampled messages of one node."""
         return list(self._recent.get(name, ()))
 
@@ -647,10 +649,10 @@ class Sampler:
             kind = object
         return self.pairs.setdefault((name, to, kind), [0, 0])
 
-    def _store_sighting(self, sighting: Sighting) -> None:
-        self._recent[sighting.node].append(sighting)
+    def _store_observation(self, observation: Observation) -> None:
+        self._recent[observation.node].append(observation)
         if self._window_left:
-            self._sightings.append(sighting)
+            self._observations.append(observation)
 
     def _start_batch(self) -> None:
         self._sampled = 0
@@ -674,7 +676,7 @@ class Sampler:
         name = node.name
         kind = message.__class__.__name__
         at_s = self._now()
-        self._store_sighting(Sighting(at_s, name, to, "sent", kind, data))
+        self._store_observation(Observation(at_s, name, to, "sent", kind, data))
         if self._window_left:
             self._window_left -= 1
         if self._send_quota:
@@ -727,7 +729,7 @@ class ArrivalSampler(Sampler):
         if mark is not None:
             self._complete(mark, ok=False)
 
-    def take(self) -> tuple[list[SampledMessage], int, list[Sighting]]:
+    def take(self) -> tuple[list[SampledMessage], int, list[Observation]]:
         """Return the sampled messages, with overdue ones marked as lost."""
         before_s = self._now() - FLIGHT_TIMEOUT_S
         for overdue in self._matcher.expire(lambda mark: mark.at_s < before_s):

@@ -12,9 +12,9 @@ from p2pkit.core import (
     Address,
     Contact,
     Node,
+    Observation,
     Reply,
     Request,
-    Sighting,
     format_address,
 )
 from p2pkit.harness.scenarios.id_format import IdFormat
@@ -131,8 +131,8 @@ class Journal:
     def flights(self) -> list[MessageTransit]:
         """Pair each send with its receipt, for a space-time diagram."""
         back = {name: address for address, name in self.names.items()}
-        sightings = [
-            Sighting(
+        observations = [
+            Observation(
                 entry.at_s,
                 entry.node,
                 back.get(entry.peer, (entry.peer, 0)),
@@ -143,7 +143,7 @@ class Journal:
             )
             for entry in self.entries
         ]
-        return pair(sightings, self.name_of)
+        return pair(observations, self.name_of)
 
     def _record(
         self, node: Node, peer: Address, way: Direction, message: Any, data: bytes

@@ -42,26 +42,26 @@ def node_sections(desk: Controller, name: str) -> list[Section]:
     names = desk.run.frame_builder.names
     rows = []
     counters = desk.cluster.counters_of(index)
-    for sighting in desk.cluster.recent(index)[: -MAX_RECENT_MESSAGES - 1 : -1]:
-        peer = names.of_address(sighting.peer)
-        way = {"sent": "to", "heard": "from", "lost": "lost:"}[sighting.way]
-        if sighting.way == "lost" and sighting.reason in (
+    for observation in desk.cluster.recent(index)[: -MAX_RECENT_MESSAGES - 1 : -1]:
+        peer = names.of_address(observation.peer)
+        way = {"sent": "to", "heard": "from", "lost": "lost:"}[observation.way]
+        if observation.way == "lost" and observation.reason in (
             *counters.rejected,
             BUFFER_FULL,
         ):
-            way = f"discarded ({sighting.reason}), from"
+            way = f"discarded ({observation.reason}), from"
         source, target = (peer, name) if way.endswith("from") else (name, peer)
         decoded = message_content(
-            desk, Carried(source, target, sighting.data, len(sighting.data))
+            desk, Carried(source, target, observation.data, len(observation.data))
         )
-        kind = sighting.kind or decoded["label"]
-        message = {"source": source, "target": target, "at_s": sighting.at_s}
+        kind = observation.kind or decoded["label"]
+        message = {"source": source, "target": target, "at_s": observation.at_s}
         message |= {**decoded, "label": kind, "ok": way != "lost:"}
         cells = [
-            f"{sighting.at_s:.3f} s",
+            f"{observation.at_s:.3f} s",
             kind,
             f"{way} {peer}",
-            f"{len(sighting.data):,}",
+            f"{len(observation.data):,}",
         ]
         rows.append({"cells": cells, "nodes": [peer], "message": message})
     recent = {"title": "Latest messages", "columns": ["time", "type", "peer", "bytes"]}
