@@ -32,7 +32,7 @@ def names_in(function: FunctionType) -> set[str]:
 
 
 @lru_cache(maxsize=4096)
-def _global_names(code: CodeType) -> list[str]:
+def global_names(code: CodeType) -> list[str]:
     """Return the names that are globals, not attributes: those that a pickle keeps."""
     import cloudpickle  # type: ignore[import-untyped]  # slow to import
 
@@ -56,7 +56,7 @@ def variables_used_by(
     resolve_lazy_imports(function)
     code = function.__code__
     scope = function.__globals__
-    outer = {name: scope[name] for name in _global_names(code) if name in scope}
+    outer = {name: scope[name] for name in global_names(code) if name in scope}
     for name, cell in zip(code.co_freevars, function.__closure__ or (), strict=True):
         with suppress(ValueError):  # not assigned yet
             outer[name] = cell.cell_contents

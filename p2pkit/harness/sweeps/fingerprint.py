@@ -15,7 +15,11 @@ import cloudpickle  # type: ignore[import-untyped]  # ships no types
 import msgspec
 
 from p2pkit.introspection.library_objects import is_global
-from p2pkit.introspection.named_values import names_in, resolve_lazy_imports
+from p2pkit.introspection.named_values import (
+    global_names,
+    names_in,
+    resolve_lazy_imports,
+)
 from p2pkit.introspection.type_hints import get_annotations
 from p2pkit.introspection.user_code import is_library_module, is_user_module
 from p2pkit.pickling import classes, modules, random_state, variables, wrappers
@@ -109,7 +113,10 @@ def _globals_of(function: FunctionType) -> list[tuple[str, Any]]:
     if is_library_module(home):
         return []
     resolve_lazy_imports(function)
-    names = names_in(function)
+    if home == "__main__":  # a copy of a cell's function has no other globals
+        names = set(global_names(function.__code__))
+    else:  # it may also read its module's variables as attributes of that module
+        names = names_in(function)
     if is_user_module(home):
         if names & {"globals", "eval", "exec"}:
             names.update(name for name in scope if not name.startswith(_IGNORED))
