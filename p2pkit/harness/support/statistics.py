@@ -53,7 +53,7 @@ def wilson(
     middle = rate + spread / 2
     half = z * sqrt(rate * (1 - rate) / trials + spread / (4 * trials))
     low, high = (middle - half) / (1 + spread), (middle + half) / (1 + spread)
-    return max(0.0, low), min(1.0, high)
+    return min(max(0.0, low), rate), max(min(1.0, high), rate)  # despite rounding
 
 
 @dataclass(frozen=True)

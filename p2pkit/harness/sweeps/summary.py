@@ -1,11 +1,11 @@
 """Confidence intervals over the seeds of a sweep."""
 
 from decimal import Decimal
-from functools import lru_cache
 from numbers import Real
 from typing import TYPE_CHECKING, Any
 
 from p2pkit.core.libraries import load
+from p2pkit.harness.support.statistics import wilson
 from p2pkit.harness.support.validation import require
 
 if TYPE_CHECKING:
@@ -62,19 +62,12 @@ def summarize(table: pd.DataFrame, rates: set[str], confidence: float) -> pd.Dat
                 points[name].agg(lambda column: list(column.dropna()))
             ):
                 if seeds and set(seeds) <= {0, 1}:
-                    ends = _wilson(int(sum(seeds)), len(seeds), confidence)
+                    ends = wilson(int(sum(seeds)), len(seeds), confidence)
                     low.iloc[index], high.iloc[index] = ends
         columns |= {name: mean, f"{name}_low": low, f"{name}_high": high}
         columns[f"{name}_seeds"] = count
     summary: pd.DataFrame = load("pandas", "view").DataFrame(columns)
     return summary.reset_index(drop=not names)
-
-
-@lru_cache(maxsize=1024)
-def _wilson(successes: int, seeds: int, confidence: float) -> tuple[float, float]:
-    test = load("scipy.stats", "view").binomtest(successes, seeds)
-    low, high = test.proportion_ci(confidence, method="wilson")
-    return low, high
 
 
 def parameters_of(table: pd.DataFrame) -> list[str]:

@@ -193,6 +193,41 @@ def run(seed):
 
 
 @pytest.mark.slow
+def test_fingerprint_does_not_take_attributes_for_globals_of_a_cell():
+    run = notebook("def run(node): return [node.table, lambda: SIZE]")
+    before = fingerprint(run)
+
+    run.__globals__["table"] = threading.Lock()
+    assert fingerprint(run) == before
+    run.__globals__["SIZE"] = 2
+    assert fingerprint(run) != before
+
+
+def test_fingerprint_has_what_a_function_reads_through_its_module(
+    tmp_path, monkeypatch
+):
+    source = "import sys\nSIZE = 1\ndef run(): return sys.modules[__name__].SIZE"
+    (tmp_path / "swept_self.py").write_text(source)
+    monkeypatch.syspath_prepend(tmp_path)
+    module = importlib.import_module("swept_self")
+    before = fingerprint(module.run)
+
+    module.SIZE = 2
+    after = fingerprint(module.run)
+    del sys.modules["swept_self"]
+
+    assert after != before
+
+
+@pytest.mark.parametrize("ok", [False, True])
+def test_the_interval_of_a_rate_contains_the_rate(ok):
+    rows = [(seeds, seed, ok) for seeds in range(1, 40) for seed in range(seeds)]
+
+    summary = intervals(pd.DataFrame(rows, columns=["k", "seed", "ok"]))
+
+    assert summary.ok.between(summary.ok_low, summary.ok_high).all()
+
+
 def test_the_cache_says_what_it_cannot_keep(tmp_path, caplog):
     run = notebook(
         "import os\nrun = lambda seed: os.system('true') if seed else {'it': object()}"
