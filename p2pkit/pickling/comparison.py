@@ -1,8 +1,8 @@
-"""Descriptions of values that cannot be pickled, which tell whether two are alike.
+"""The state of values that cannot be pickled, in a form that ``==`` can compare.
 
-An outline follows what pickle would copy, without recursion. For a few types that
-pickle refuses, it reads the state in another way. Any other has no outline, since a
-second object might differ from the first unseen: a hash, a generator, a socket.
+It follows what pickle would copy, without recursion. For a few types that pickle
+refuses, it reads the state in another way. Any other is an error, since a second object
+might differ from the first unseen: a hash, a generator, a socket.
 """
 
 import copyreg
@@ -27,31 +27,31 @@ from p2pkit.introspection.attributes import SCALARS
 from p2pkit.pickling import interpreter, random_state, resources
 
 
-def outline(value: Any) -> list[Any]:
-    """Return words that are equal for values with the same content, in any process.
+def comparable_state(value: Any) -> list[Any]:
+    """Return a list that is equal for values with the same content, in any process.
 
     Raises `pickle.PicklingError` if the state of a part cannot be read.
     """
-    words: list[Any] = []
-    places: dict[int, int] = {}
+    state: list[Any] = []
+    memo: dict[int, int] = {}
     parts = [value]
     for part in parts:
         kind = type(part)
         if kind in SCALARS:
-            words.append(hashlib.sha256(part).digest() if kind is bytes else repr(part))
+            state.append(hashlib.sha256(part).digest() if kind is bytes else repr(part))
         elif name := _name_of(part):
-            words.append(name)
+            state.append(name)
         elif kind is FunctionType:
-            words.append(part.__code__)
-        elif id(part) in places:
-            words.append(places[id(part)])
+            state.append(part.__code__)
+        elif id(part) in memo:
+            state.append(memo[id(part)])
         else:
             if kind is not tuple:  # Python shares equal ones at will
-                places[id(part)] = len(places)
+                memo[id(part)] = len(memo)
             content = _content(part)
-            words.append((kind.__name__, len(content)))
+            state.append((kind.__name__, len(content)))
             parts += content
-    return words
+    return state
 
 
 def _name_of(part: Any) -> str:
@@ -92,10 +92,6 @@ def _read_archive(archive: Any) -> list[Any]:
         reason = "the archive is open for writing"
         raise pickle.PicklingError(reason)
     return [(member.filename, member.CRC) for member in archive.infolist()]
-
-
-def _read_arrays(arrays: Any) -> list[Any]:
-    return [arrays.zip, arrays.allow_pickle]
 
 
 def _read_cycle(cycle: Any) -> list[Any]:
@@ -140,7 +136,7 @@ _READERS: dict[type, _Reader] = {
 _READERS_BY_NAME: dict[str, _Reader] = {
     "CField": lambda field: [repr(field)],  # of a ctypes structure
     "ConsoleThreadLocals": lambda state: [vars(state)],  # of rich's console
-    "NpzFile": _read_arrays,
+    "NpzFile": lambda arrays: [arrays.zip, arrays.allow_pickle],
     "Scanner": gc.get_referents,  # of a JSON decoder
     "ZipFile": _read_archive,
 }

@@ -19,33 +19,30 @@ from p2pkit.pickling.pickler import (
     loading_problem,
     problem,
 )
+from p2pkit.pickling.reconstruction import Rebuild, own_attributes
 
 
-def find_recipes(
-    pickler: Pickler, known: dict[int, reconstruction.Recipe]
-) -> dict[int, reconstruction.Recipe]:
-    """Return recipes for more of the values that have stopped a pickler, by id."""
+def find_rebuilds(pickler: Pickler, known: dict[int, Rebuild]) -> dict[int, Rebuild]:
+    """Return how to rebuild more of the values that stopped a pickler, by id."""
     candidates = {id(value): value for _, value in _variables(pickler)}
     candidates |= {id(kind): kind for kind in pickler.classes}
-    found = {}
+    rebuilds = {}
     for key, value in candidates.items():
         if key in known or key in pickler.left_out:
             continue
         is_sent_class = isinstance(value, type) and value in pickler.classes
-        parts = (
-            reconstruction.own_attributes(value).values() if is_sent_class else [value]
-        )
+        parts = own_attributes(value).values() if is_sent_class else [value]
         if any(map(problem, parts)):
-            recipe = reconstruction.find(value, lambda part: not problem(part))
-            if recipe is not None:
-                found[key] = recipe
-    return found
+            rebuild = reconstruction.find(value, lambda part: not problem(part))
+            if rebuild is not None:
+                rebuilds[key] = rebuild
+    return rebuilds
 
 
-def explain(pickler: Pickler, packed: Any, remade: Collection[int]) -> str:
+def explain(pickler: Pickler, packed: Any, rebuilt: Collection[int]) -> str:
     """Name the variable that has stopped a pickler, with a remedy; "" if none has."""
-    for name, value in _suspects(pickler, packed):
-        is_replaced = id(value) in pickler.left_out or id(value) in remade
+    for name, value in _candidates(pickler, packed):
+        is_replaced = id(value) in pickler.left_out or id(value) in rebuilt
         if not is_replaced and (cause := problem(value)):
             return f"{describe(name, value, cause)}. {_remedy(pickler, value)}"
     if patched := ", ".join(sorted({module for module, *_ in pickler.patches})):
@@ -53,10 +50,10 @@ def explain(pickler: Pickler, packed: Any, remade: Collection[int]) -> str:
     return ""
 
 
-def explain_loading(pickler: Pickler, packed: Any, remade: Collection[int]) -> str:
+def explain_loading(pickler: Pickler, packed: Any, rebuilt: Collection[int]) -> str:
     """Name a variable whose pickle cannot be loaded, with a remedy; "" if none is."""
-    for name, value in _suspects(pickler, packed):
-        is_replaced = id(value) in pickler.left_out or id(value) in remade
+    for name, value in _candidates(pickler, packed):
+        is_replaced = id(value) in pickler.left_out or id(value) in rebuilt
         if not is_replaced and (cause := loading_problem(value)):
             return f"{describe(name, value, cause)}. {REMEDY}"
     return ""
@@ -79,7 +76,7 @@ def _remedy(pickler: Pickler, value: Any) -> str:
     return REMEDY
 
 
-def _suspects(pickler: Pickler, packed: Any) -> Iterator[tuple[str, Any]]:
+def _candidates(pickler: Pickler, packed: Any) -> Iterator[tuple[str, Any]]:
     """Yield the values that a pickler has met, with their names in the user's code."""
     for module, owner, key, value in pickler.patches:
         yield f"the patch of {'.'.join(filter(None, [module, owner, key]))}", value
@@ -87,7 +84,7 @@ def _suspects(pickler: Pickler, packed: Any) -> Iterator[tuple[str, Any]]:
     for function in pickler.functions:
         yield from _bound_values(function)
     for kind in pickler.classes:
-        for name, value in reconstruction.own_attributes(kind).items():
+        for name, value in own_attributes(kind).items():
             yield f"{kind.__module__}.{kind.__qualname__}.{name}", value
     for part in packed if isinstance(packed, tuple) else [packed]:
         if isinstance(part, msgspec.Struct):

@@ -1,7 +1,7 @@
 """Tells a library's settings from the state that it keeps for its own process.
 
 Both may differ between two processes. The library's source says which is which: state
-is what its own functions assign, or what it computes from the pid, a clock or chance.
+is what its own functions assign, or what it computes from the pid, a clock or an RNG.
 """
 
 import ast
@@ -47,7 +47,7 @@ def is_setting(module: str, key: str) -> bool:
 
 
 def is_per_process(module: str, key: str) -> bool:
-    """Return whether a variable is computed from the pid, a clock or chance."""
+    """Return whether a variable is computed from the pid, a clock or an RNG."""
     return _has_such_source(module, key, set())
 
 

@@ -1,7 +1,7 @@
-"""The user's own modules, which other processes get as they are in memory.
+"""Copies of the user's own modules.
 
-The receiver never imports their files. It makes an empty module of each name, and gets
-the variables that the code in the pickle names, by value or through `statements`.
+The receiver makes an empty module of each name, and gets the variables that the code in
+the pickle names, by value or through `statements`.
 """
 
 import dis

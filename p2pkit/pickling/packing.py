@@ -1,14 +1,4 @@
-"""Pickle values together with the code that another process needs to load them.
-
-The user's code goes by value, as it is in memory. Libraries go by name.
-
-- `pickler` pickles one value, and `variables` tells it what the code uses.
-- `modules` copies the user's modules, and `classes` and `wrappers` their definitions.
-- `patches` repeats assignments into libraries, and `registrations` calls of them.
-- `recipes` makes again what cannot be copied, and `outlines` checks the result.
-- `failures` names the variable for which none of this works.
-- `unpickling` loads the pickle.
-"""
+"""Pickle values together with the code that another process needs to load them."""
 
 import pickle
 from contextlib import suppress
@@ -16,18 +6,13 @@ from typing import Any
 
 from p2pkit.observe.values import pickled
 from p2pkit.pickling import classes, failures
-from p2pkit.pickling.pickler import Pickler, Receivers, is_plain
+from p2pkit.pickling.pickler import Pickler, Purpose, Receivers, is_plain
 
 unpack = pickle.loads
 
 
 class Packer:
-    """Pickles values for one group of processes, such as the hosts of a cluster.
-
-    They get the patches of the libraries that the first value uses. Processes that run
-    whole programs are `for_workers`: they also get the user's code in any other
-    library, and the constants of all of p2pkit.
-    """
+    """Pickles values for one group of `Receivers`, such as the hosts of a cluster."""
 
     def __init__(self, *, for_workers: bool = False) -> None:
         self._receivers = Receivers(are_workers=for_workers)
@@ -35,27 +20,26 @@ class Packer:
     def pack(self, value: Any, *, first: bool = False) -> bytes:
         """Return a pickle of `value` for `unpack`.
 
-        `first`: the value is code and settings. Every receiver loads the earliest such
-        pickle before any other, so later ones omit its content. Raises
+        With `first` it is a `Purpose.SETUP`, otherwise a `Purpose.ARGUMENT`. Raises
         `pickle.PicklingError`, or what the value's own code raises.
         """
         if is_plain(value):
             return pickle.dumps(value)
         receivers = self._receivers
-        pickler = Pickler(receivers, is_setup=first, is_argument=not first)
+        pickler = Pickler(Purpose.SETUP if first else Purpose.ARGUMENT, receivers)
         try:
             data = pickler.pack(value)
         except Exception as error:
-            if pickler.is_optional and not receivers.is_thorough:
-                receivers.is_thorough = True
+            if pickler.in_optional_part and not receivers.checks_optional_code:
+                receivers.checks_optional_code = True
                 return self.pack(value, first=first)
-            if recipes := failures.find_recipes(pickler, receivers.remade):
-                receivers.remade |= recipes
+            if more := failures.find_rebuilds(pickler, receivers.rebuilds):
+                receivers.rebuilds |= more
                 return self.pack(value, first=first)
-            if reason := failures.explain(pickler, value, receivers.remade):
+            if reason := failures.explain(pickler, value, receivers.rebuilds):
                 raise pickle.PicklingError(reason) from error
             raise
-        receivers.sent |= pickler.classes | pickler.spare_classes
+        receivers.sent |= pickler.classes | pickler.fallback_classes
         if first and not receivers.is_set_up:
             receivers.is_set_up = True
             receivers.classes = pickler.classes
@@ -64,10 +48,11 @@ class Packer:
 
     def explain_loading(self, value: Any) -> str:
         """Name the variable that keeps a first value from loading; "" if none does."""
-        remade = self._receivers.remade
-        pickler = Pickler(Receivers(is_thorough=True, remade=remade), is_setup=True)
+        rebuilds = self._receivers.rebuilds
+        receivers = Receivers(checks_optional_code=True, rebuilds=rebuilds)
+        pickler = Pickler(Purpose.SETUP, receivers)
         pickler.pack(value)
-        return failures.explain_loading(pickler, value, remade)
+        return failures.explain_loading(pickler, value, rebuilds)
 
 
 def pack(value: Any) -> bytes:
@@ -83,4 +68,4 @@ def pack_for_parent(value: Any) -> bytes:
         # It fails for a lambda or a local class, which must go by value.
         with suppress(pickle.PicklingError, AttributeError, TypeError):
             return pickled(value)
-    return Pickler(None).pack(value)
+    return Pickler(Purpose.REPLY).pack(value)

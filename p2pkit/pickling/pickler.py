@@ -1,7 +1,6 @@
-"""The pickler that sends the user's code by value, with all that it uses.
+"""The subclass of cloudpickle's pickler, which chooses the reducer for each value.
 
-Builds on cloudpickle. A function of a cell takes along only the globals that its code
-names, so ``eval`` and ``globals()`` do not find the others.
+A cell's function takes only the globals that it names, so ``eval`` finds no others.
 """
 
 import builtins
@@ -18,6 +17,7 @@ import typing
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
+from enum import Enum, auto
 from importlib import import_module
 from types import CodeType, FunctionType, ModuleType
 from typing import Any
@@ -70,20 +70,36 @@ REMEDY = (
 )
 
 
+class Purpose(Enum):
+    """What a pickle is for, which decides what it takes along."""
+
+    SETUP = auto()
+    """Code and settings, which all nodes of a process share. The earliest carries the
+    patches. Receivers load it before any other, so later pickles omit its content."""
+    ARGUMENT = auto()
+    """One of many values. Their classes repeat, so each is pickled only once."""
+    NESTED = auto()
+    """A class or function inside another pickle, which the receiver may not load."""
+    REPLY = auto()
+    """A value for the process that sent the code, so it carries no modules."""
+
+
 @dataclass
 class Receivers:
     """A group of processes: what each of them has, and how to send them more."""
 
-    are_workers: bool = False  # they run whole programs
+    are_workers: bool = False
+    """Hosts get the patches of the libraries that their setup uses. Workers run whole
+    programs, so also get the user's code in any library, and p2pkit's constants."""
+    checks_optional_code: bool = False
+    """Whether to test an optional variable together with the code that it refers to.
+    That is slow, so it begins only after a failure in the optional part."""
     is_set_up: bool = False
     classes: set[type] = field(default_factory=set)
     variables: set[tuple[str, str]] = field(default_factory=set)  # module and name
     sent: set[type] = field(default_factory=set)  # kept, since replies refer to them
     class_pickles: dict[type, bytes] = field(default_factory=dict)
-    is_thorough: bool = False  # whether to try each optional variable with its code
-    remade: dict[int, reconstruction.Recipe] = field(
-        default_factory=dict
-    )  # by the value's id
+    rebuilds: dict[int, reconstruction.Rebuild] = field(default_factory=dict)  # by id
 
 
 def is_plain(value: Any, depth: int = 3) -> bool:
@@ -114,25 +130,17 @@ class _Copy:
 
 
 class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
-    """Pickles one value. Without `receivers` it is a reply, which carries no modules.
+    """Pickles one value with what it needs, then the optional part.
 
-    With `is_setup` the value is code and settings, which all nodes of a process share.
-    With `is_argument` it is one of many, whose classes repeat.
+    That part has the variables that code may read without naming them, as through
+    ``getattr``. One that cannot be pickled becomes a `modules.NotCopied`.
     """
 
-    def __init__(
-        self,
-        receivers: Receivers | None,
-        *,
-        is_setup: bool = False,
-        is_argument: bool = False,
-    ) -> None:
+    def __init__(self, purpose: Purpose, receivers: Receivers | None = None) -> None:
         self._file = io.BytesIO()
         super().__init__(self._file)
         self._receivers = receivers or Receivers()
-        self._is_reply = receivers is None
-        self._is_setup = is_setup
-        self._is_argument = is_argument
+        self._purpose = purpose
         self._instance_types: set[type] = set()
         self._ordinary_types: set[type] = set()  # their instances need no reducer
         self._copying: tuple[int, ...] = ()  # the libraries' objects that this is in
@@ -144,52 +152,52 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
         self._is_plain: dict[int, bool] = {}  # by the id of a module's variable
         self._lines: dict[str, list[str]] = {}
         self._pending: list[Any] = []  # to be loaded after the value
-        self.uses = ModuleUses(self.globals_ref, copies_modules=not self._is_reply)
+        copies_modules = purpose is not Purpose.REPLY
+        self.uses = ModuleUses(self.globals_ref, copies_modules=copies_modules)
         self.classes: set[type] = set()  # pickled by value
-        self.spare_classes: set[type] = set()  # in copies that may never be loaded
+        self.fallback_classes: set[type] = set()  # in nested pickles
         self.functions: list[FunctionType] = []  # pickled by value
         self.variables: set[tuple[str, str]] = set()  # of the user's modules
         self.patches: list[patches.Patch] = []
         self.left_out: set[int] = set()  # ids of the values that `NotCopied` replaces
-        self.is_optional = False  # whether code may not need what is being pickled
+        self.in_optional_part = False
 
     def pack(self, value: Any) -> bytes:
         """Return the pickle of a value and its dependencies."""
         self._dump_with_variables(value)
-        is_first = self._is_setup and not self._receivers.is_set_up
+        is_setup = self._purpose is Purpose.SETUP
+        is_reply = self._purpose is Purpose.REPLY
+        is_first = is_setup and not self._receivers.is_set_up
         constants = self._dump_patches() if is_first else b""
-        self.is_optional = True
-        self._dump_pending()
-        if is_first or (self.classes and not self._is_reply):
+        self.in_optional_part = True
+        self._dump_with_variables()
+        if is_first or (self.classes and not is_reply):
             self._dump_registrations()
         if is_first:
             self.dump(functools.partial(interpreter.adopt, interpreter.current()))
-        if self._is_setup and self._generators:
+        if is_setup and self._generators:
             copied = list(self._generators)
             unseeded = random_state.without_seed(copied, self.uses.copies)
             self.dump(functools.partial(random_state.receive, copied, unseeded))
-        if self.uses.names & IMPORTS and not self._is_reply:
+        if self.uses.names & IMPORTS and not is_reply:
             loaded = filter(is_user_module, list(sys.modules))
             self.dump(functools.partial(modules.refuse_files, list(loaded)))
         if self.uses.copies:  # one may be imported, though it needs no variable
             self.dump(list(self.uses.copies.values()))
         data = self._file.getvalue()
-        if not (self._is_setup or self.functions or self.uses.copies):
+        if not (is_setup or self.functions or self.uses.copies):
             return data
         wanted = [name for x in self._packages for name in self.uses.submodules(x)]
         descriptors = protobuf.descriptors() if is_first else {}
         parts = self._lines, constants, descriptors, wanted, data
         sender = modules.process_id()
-        return pickle.dumps(Call(unpickling.load, sender, self._is_setup, *parts))
+        return pickle.dumps(Call(unpickling.load, sender, is_setup, *parts))
 
     # What follows the value in the pickle.
 
-    def _dump_with_variables(self, value: Any) -> None:
-        self._pending.append(value)
-        self._dump_pending()
-
-    def _dump_pending(self) -> None:
-        """Pickle what is pending, and the variables of modules that it needs."""
+    def _dump_with_variables(self, *values: Any) -> None:
+        """Pickle values, what is pending, and the variables of modules they need."""
+        self._pending += values
         while self._pending or self._queue_variables():
             self._max_nested = len(self.functions) + MAX_NESTED_FUNCTIONS
             self.dump(self._pending.pop())
@@ -225,34 +233,32 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
     def _queue_variables(self) -> bool:
         """Queue the variables that are still missing; return whether there are any."""
         for name, copy in list(self.uses.copies.items()):
-            wanted = self.uses.wanted(name, with_optional=self.is_optional)
+            wanted = self.uses.wanted(name, with_optional=self.in_optional_part)
             if variables := self._take(name, wanted):
                 self._pending.append(Call(modules.set_variables, copy, variables))
         return bool(self._pending)
 
     def _take(self, module: str, variables: dict[str, Any]) -> dict[str, Any]:
         """Return those variables of a module that are not sent yet, to send them."""
+        with_code = self._receivers.checks_optional_code
         taken = {}
         for name, value in variables.items():
             place = module, name
             if place in self.variables or place in self._receivers.variables:
                 continue
             self.variables.add(place)
-            if id(value) in self._receivers.remade:
+            if id(value) in self._receivers.rebuilds:
                 # Later, when the classes that its statements use are whole
-                late = {name: self._stand_in(value)}
+                late = {name: self._substitute(value)}
                 copy = self.uses.copy_of(module)
                 self._pending.append(Call(modules.set_variables, copy, late))
-            elif self.is_optional and (cause := self._optional_problem(value)):
+            elif self.in_optional_part and (cause := problem(value, with_code)):
                 reason = f"{describe(f'{module}.{name}', value, cause)}. {REMEDY}"
                 taken[name] = modules.NotCopied(reason)
                 self.left_out.add(id(value))
             else:
                 taken[name] = value
         return taken
-
-    def _optional_problem(self, value: Any) -> str:
-        return problem(value, with_code=self._receivers.is_thorough)
 
     def _repeated(self, module: str, used: dict[str, Any]) -> dict[str, Any]:
         """Return the variables to send again, since loading may call their user first.
@@ -272,28 +278,24 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
 
     # What the receiver makes by running statements of a module.
 
-    def _stand_in(self, value: Any) -> Any:
+    def _substitute(self, value: Any) -> Any:
         """Return what to pickle for a value: lists and dicts reach no reducer."""
-        is_remade = id(value) in self._receivers.remade and not isinstance(value, type)
-        return Call(*self._call_of_recipe(value)) if is_remade else value
+        if id(value) in self._receivers.rebuilds and not isinstance(value, type):
+            return Call(*self._rebuilding_call(value))
+        return value
 
-    def _call_of_recipe(self, value: Any) -> tuple[Any, ...]:
-        recipe = self._receivers.remade[id(value)]
-        args = self._arguments_of_run(recipe.statements)
-        return (
-            reconstruction.remake,
-            recipe.name,
-            recipe.outline,
-            list(recipe.copied),
-            *args,
-        )
+    def _rebuilding_call(self, value: Any) -> tuple[Any, ...]:
+        rebuild = self._receivers.rebuilds[id(value)]
+        args = self._arguments_of_run(rebuild.statements)
+        copied = list(rebuild.copied)
+        return reconstruction.run, rebuild.name, rebuild.state, copied, *args
 
-    def _reduce_remade(self, value: Any) -> classes.ReduceTuple:
-        make, *args = self._call_of_recipe(value)
+    def _reduce_rebuilt(self, value: Any) -> classes.ReduceTuple:
+        make, *args = self._rebuilding_call(value)
         if not isinstance(value, type):
             return make, tuple(args)
         self.classes.add(value)
-        attributes = self._receivers.remade[id(value)].copied
+        attributes = self._receivers.rebuilds[id(value)].copied
         return make, tuple(args), attributes, None, None, reconstruction.set_attributes
 
     def _arguments_of_run(self, chosen: Statements) -> tuple[Any, ...]:
@@ -303,15 +305,15 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
         copy = self.uses.copy_of(chosen.module)
         self._note_function(FunctionType(code, scope))
         self.uses.needed[chosen.module] |= chosen.read_later() & scope.keys()
-        inputs = {name: self._stand_in(x) for name, x in chosen.inputs().items()}
+        inputs = {name: self._substitute(x) for name, x in chosen.inputs().items()}
         return copy, source_of(chosen.module), code, inputs
 
     # Reducers.
 
     def reducer_override(self, value: Any) -> Any:
         """Return how to rebuild `value`, or NotImplemented for default pickling."""
-        if self._receivers.remade and id(value) in self._receivers.remade:
-            return self._reduce_remade(value)
+        if self._receivers.rebuilds and id(value) in self._receivers.rebuilds:
+            return self._reduce_rebuilt(value)
         if type(value) in self._ordinary_types:
             return NotImplemented
         if isinstance(value, ModuleType):
@@ -338,13 +340,14 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
         """Reduce a class that the receiver has, or gets from another class."""
         if array := resources.reduce_array_type(kind):
             return array
-        remade = self._receivers.remade
-        if remade and is_global(kind):
+        rebuilds = self._receivers.rebuilds
+        if rebuilds and is_global(kind):
             outer, _, name = kind.__qualname__.rpartition(".")
             owner = getattr(sys.modules[kind.__module__], outer, None)
-            if id(owner) in remade and name not in remade[id(owner)].copied:
+            if id(owner) in rebuilds and name not in rebuilds[id(owner)].copied:
                 return getattr, (owner, name)
-        if kind in (classes.received if self._is_reply else self._receivers.classes):
+        is_reply = self._purpose is Purpose.REPLY
+        if kind in (classes.received if is_reply else self._receivers.classes):
             return classes.reduce_received(kind)
         return None
 
@@ -353,7 +356,7 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
         home = getattr(value, "__module__", None) or "__main__"
         by_value = self.uses.is_copied(home)
         is_of_argument = isinstance(value, type) and value in self._instance_types
-        if by_value and self._is_argument and is_of_argument:
+        if by_value and self._purpose is Purpose.ARGUMENT and is_of_argument:
             return self._reduce_argument_class(value)
         if isinstance(value, (type, FunctionType)) and not is_dispatcher(value):
             return self._reduce_definition(value, home if by_value else "")
@@ -365,14 +368,14 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
         """Reduce the class of a call's argument; only the first call pickles it."""
         pickles = self._receivers.class_pickles
         if kind not in pickles:
-            pickler = Pickler(self._receivers)
+            pickler = Pickler(Purpose.NESTED, self._receivers)
             try:
                 pickles[kind] = pickler.pack(kind)
             except Exception:  # pickling may raise anything; its parts are suspects
                 self.classes |= pickler.classes
                 self.functions += pickler.functions
                 raise
-            self._receivers.sent |= pickler.classes | pickler.spare_classes
+            self._receivers.sent |= pickler.classes | pickler.fallback_classes
         return unpickling.load_class, (classes.token_of(kind), pickles[kind])
 
     def _reduce_instance(self, value: Any) -> Any:
@@ -383,7 +386,7 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
         if kind is _SENTINEL:
             return self._reduce_sentinel(value)
         reduce_resource = resources.reducer_of(kind)
-        if reduce_resource and (self._is_setup or self.uses.copies):
+        if reduce_resource and (self._purpose is Purpose.SETUP or self.uses.copies):
             return reduce_resource(value)
         is_generator = random_state.is_generator(value)
         if is_generator:
@@ -407,7 +410,7 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
             is_wanted = isinstance(value, type) and id(value) not in self._copying
         else:
             is_wanted = (
-                self._is_setup
+                self._purpose is Purpose.SETUP
                 or isinstance(value, (type, FunctionType))
                 or library_objects.is_sentinel(value)
             )
@@ -420,19 +423,21 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
         if not isinstance(value, (type, FunctionType)):
             # In this pickle, so that it still shares its parts with other values
             return self._copies.setdefault(id(value), _Copy(value))
-        pickler = Pickler(None if self._is_reply else self._receivers)
+        purpose = Purpose.REPLY if self._purpose is Purpose.REPLY else Purpose.NESTED
+        pickler = Pickler(purpose, self._receivers)
         pickler._copying = *self._copying, id(value)
         data = pickler.pack(value)
-        self.spare_classes |= pickler.classes | pickler.spare_classes
+        self.fallback_classes |= pickler.classes | pickler.fallback_classes
         return data
 
-    def _reduce_definition(self, value: Any, forced: str) -> Any:
-        module = sys.modules.get(forced) if forced != "__main__" else None
+    def _reduce_definition(self, value: Any, owner: str) -> Any:
+        """Reduce a class or function; `owner` is its module, if that is copied."""
+        module = sys.modules.get(owner) if owner != "__main__" else None
         if module is not None:
-            self.uses.copy_of(forced)
+            self.uses.copy_of(owner)
             if is_global(value):  # so that the receiver can pickle it by name
-                self.uses.needed[forced].add(value.__qualname__.partition(".")[0])
-        if forced and isinstance(value, FunctionType):
+                self.uses.needed[owner].add(value.__qualname__.partition(".")[0])
+        if owner and isinstance(value, FunctionType):
             resolve_lazy_imports(value)
         scope = self.uses.scope_of(value)
         with _by_value(module):
@@ -445,7 +450,7 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
                     reduced = super().reducer_override(value)
         if reduced is NotImplemented or len(reduced) < 6:
             return reduced  # by name, or a built-in type
-        if not forced and (by_name := self._reduce_library_object(value)):
+        if not owner and (by_name := self._reduce_library_object(value)):
             return by_name
         if isinstance(value, type):
             self.classes.add(value)
@@ -460,7 +465,7 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
     ) -> dict[str, Any]:
         """Return those of the `used` globals that go with a function of a module."""
         if not module:
-            return {name: self._stand_in(value) for name, value in used.items()}
+            return {name: self._substitute(value) for name, value in used.items()}
         is_deep = len(self.functions) > self._max_nested
         if is_deep and not function.__name__.startswith("__"):
             later = {name for name in used if isinstance(used[name], _CODE_TYPES)}
@@ -475,9 +480,10 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
         if "display" in names and hasattr(builtins, "display"):  # IPython's
             self._pending.append(Call(unpickling.provide_display))
         file = function.__code__.co_filename
-        if file not in self._lines and (self._is_setup or not os.path.isfile(file)):
+        is_setup = self._purpose is Purpose.SETUP
+        if file not in self._lines and (is_setup or not os.path.isfile(file)):
             self._lines[file] = linecache.getlines(file)  # another machine lacks them
-        if self._is_setup:
+        if is_setup:
             self._share_collections(function, names)
 
     def _share_collections(self, function: FunctionType, names: set[str]) -> None:
@@ -538,11 +544,11 @@ class _DataUnpickler(pickle.Unpickler):
         return self._code[index]
 
 
-def problem(value: Any, *, with_code: bool = False) -> str:
+def problem(value: Any, with_code: bool = False) -> str:
     """Say why a value cannot be pickled; return "" if it can."""
     pickler = Pickler if with_code else _DataPickler
     try:
-        pickler(Receivers(), is_setup=True).dump(value)
+        pickler(Purpose.SETUP).dump(value)
     except Exception as error:  # noqa: BLE001  # pickling may raise anything
         return str(error) or type(error).__name__
     return ""
@@ -552,7 +558,7 @@ def loading_problem(value: Any) -> str:
     """Say why the pickle of a value cannot be loaded; "" if it can, or has none."""
     if problem(value):
         return ""
-    pickler = _DataPickler(Receivers(), is_setup=True)
+    pickler = _DataPickler(Purpose.SETUP)
     try:
         pickler.dump(value)
         _DataUnpickler(pickler).load()

@@ -1,8 +1,4 @@
-"""Values and classes that cannot be pickled, which another process makes again.
-
-It runs the top-level statements that made the value in the user's module. The result
-must have the outline of the sender's value, which the user may have changed since.
-"""
+"""Finds the statements that rebuild a value that cannot be pickled, and runs them."""
 
 import ast
 import pickle
@@ -15,24 +11,24 @@ from typing import Any, NamedTuple
 from p2pkit.core import ClusterError
 from p2pkit.introspection.user_code import is_user_module, variables_of
 from p2pkit.pickling import statements
-from p2pkit.pickling.comparison import outline
+from p2pkit.pickling.comparison import comparable_state
 from p2pkit.pickling.statements import Statements
 
 _WRITING_MODE = re.compile(r"[wax][bt+]*")
 
 
-class Recipe(NamedTuple):
-    """How to make a module's variable again."""
+class Rebuild(NamedTuple):
+    """How to rebuild a module's variable."""
 
     value: Any
     name: str
     statements: Statements
-    outline: list[Any] | None  # None if the sender has compared the result itself
+    state: list[Any] | None  # None if the sender has compared the result itself
     copied: dict[str, Any]  # the attributes of a class that can be pickled
 
 
-def find(value: Any, can_copy: Callable[[Any], bool]) -> Recipe | None:
-    """Return the recipe of a value, if a module's top level has made it.
+def find(value: Any, can_copy: Callable[[Any], bool]) -> Rebuild | None:
+    """Return how to rebuild a value, if a module's top level has made it.
 
     Raises `pickle.PicklingError` if the statements now make something else.
     """
@@ -41,7 +37,7 @@ def find(value: Any, can_copy: Callable[[Any], bool]) -> Recipe | None:
         copied = {k: v for k, v in own_attributes(value).items() if can_copy(v)}
         copied.pop("_fields_", None)  # ctypes takes them only once
     try:
-        expected = _outline_without(value, copied)
+        expected = _state_without(value, copied)
     except pickle.PicklingError:
         return None
     for module, name in _variables_holding(value):
@@ -53,9 +49,10 @@ def find(value: Any, can_copy: Callable[[Any], bool]) -> Recipe | None:
         if not binding or any(map(_writes_file, whole.body)):
             continue
         if isinstance(value, type) or _runs_user_code(whole):
-            return Recipe(value, name, whole, expected, copied)
+            return Rebuild(value, name, whole, expected, copied)
         # A library's object may depend on its process, as on whether it has a terminal.
-        return Recipe(value, name, _rehearsed(whole, binding, name, expected), None, {})
+        verified = _verified_here(whole, binding, name, expected)
+        return Rebuild(value, name, verified, None, {})
     return None
 
 
@@ -70,11 +67,13 @@ def own_attributes(kind: type) -> dict[str, Any]:
     }
 
 
-def _outline_without(value: Any, copied: dict[str, Any]) -> list[Any]:
+def _state_without(value: Any, copied: dict[str, Any]) -> list[Any]:
     if not isinstance(value, type):
-        return outline(value)
+        return comparable_state(value)
     attributes = own_attributes(value)
-    return outline([attributes[name] for name in sorted(attributes.keys() - copied)])
+    return comparable_state(
+        [attributes[name] for name in sorted(attributes.keys() - copied)]
+    )
 
 
 def _variables_holding(value: Any) -> Iterator[tuple[str, str]]:
@@ -113,27 +112,24 @@ def _writes_file(statement: ast.stmt) -> bool:
 
 def _runs_user_code(chosen: Statements) -> bool:
     """Return whether statements may change the user's data, so must not run here."""
-    homes = (
-        value.__name__ if isinstance(value, ModuleType) else _module_of(value)
-        for value in chosen.inputs().values()
-    )
-    return any(home == "__main__" or is_user_module(home) for home in homes)
+    for value in chosen.inputs().values():
+        attribute = "__name__" if isinstance(value, ModuleType) else "__module__"
+        module = str(getattr(value, attribute, ""))
+        if module == "__main__" or is_user_module(module):
+            return True
+    return False
 
 
-def _module_of(value: Any) -> str:
-    return str(getattr(value, "__module__", ""))
-
-
-def _rehearsed(
+def _verified_here(
     whole: Statements, binding: list[ast.stmt], name: str, expected: list[Any]
 ) -> Statements:
-    """Run statements beside their module; return the fewest that give the outline."""
+    """Run statements on a copy of their globals; return the fewest that suffice."""
     reason = _differs(whole.module, name)
     for chosen in Statements(whole.module, binding), whole:
         scope = dict(variables_of(chosen.module))
         try:
             exec(chosen.compile(), scope)
-            if outline(scope[name]) == expected:
+            if comparable_state(scope[name]) == expected:
                 return chosen
         except Exception as error:  # the user's statements may raise anything
             reason = _fails(whole.module, name, error)
@@ -163,7 +159,7 @@ def _differs(module: str, name: str) -> str:
 _made: dict[tuple[ModuleType, str], Any] = {}
 
 
-def remake(
+def run(
     name: str,
     expected: list[Any] | None,
     copied: list[str],
@@ -176,16 +172,16 @@ def remake(
     if (module, name) not in _made:
         try:
             value = statements.run(module, source, code, inputs)[name]
-            made = expected and _outline_without(value, dict.fromkeys(copied))
+            made = expected and _state_without(value, dict.fromkeys(copied))
         except Exception as error:  # the user's statements may raise anything
             raise ClusterError(_fails(module.__name__, name, error)) from error
-        if made != expected:
+        if made != expected:  # the user may have changed the value since its import
             raise ClusterError(_differs(module.__name__, name))
         _made[module, name] = value
     return _made[module, name]
 
 
 def set_attributes(kind: type, attributes: dict[str, Any]) -> None:
-    """Give a class that was made again the sender's methods and constants."""
+    """Give a class that was rebuilt the sender's methods and constants."""
     for name, value in attributes.items():
         setattr(kind, name, value)

@@ -34,15 +34,11 @@ def _new_lock(is_reentrant: bool) -> object:
     return threading.RLock() if is_reentrant else threading.Lock()
 
 
-def _reduce_coder(coder: Any) -> ReduceTuple:
+def _reduce_coder(coder: object) -> ReduceTuple:
     options = {
         name: getattr(coder, name) for name in dir(coder) if name in _CODER_OPTIONS
     }
-    return _new_coder, (type(coder), options)
-
-
-def _new_coder(kind: type, options: dict[str, Any]) -> object:
-    return kind(**options)
+    return partial(type(coder), **options), ()
 
 
 _CODER_OPTIONS = (
@@ -56,11 +52,7 @@ def _reduce_context_variable(variable: ContextVar[Any]) -> ReduceTuple:
         default = {"default": variable.get()}
     except LookupError:
         default = {}
-    return partial(_new_context_variable, **default), (variable.name,)
-
-
-def _new_context_variable(name: str, **default: Any) -> ContextVar[Any]:
-    return ContextVar(name, **default)
+    return partial(ContextVar, **default), (variable.name,)
 
 
 def _reduce_count(counter: Any) -> ReduceTuple:

@@ -1,8 +1,4 @@
-"""Top-level statements of the user's modules, which another process can run again.
-
-They run in the module's copy, with the sender's variables. The rest of the file never
-runs. `recipes` and `registrations` choose them.
-"""
+"""Top-level statements of the user's modules, which run again in a module's copy."""
 
 import __future__
 

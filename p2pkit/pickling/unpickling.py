@@ -1,4 +1,4 @@
-"""The functions that the pickles of `pickling` call in the receiving process."""
+"""The functions that the pickles of `packing` call in the receiving process."""
 
 import builtins
 import functools

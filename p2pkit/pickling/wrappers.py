@@ -3,6 +3,7 @@
 import functools
 import typing
 from collections.abc import Callable
+from functools import partial
 from types import FunctionType
 from typing import Any
 
@@ -21,7 +22,10 @@ HINT_REDUCERS: dict[type, Callable[[Any], classes.ReduceTuple]] = {
     typing.ParamSpecArgs: lambda hint: (getattr, (hint.__origin__, "args")),
     typing.ParamSpecKwargs: lambda hint: (getattr, (hint.__origin__, "kwargs")),
     typing.TypeVarTuple: lambda hint: (typing.TypeVarTuple, (hint.__name__,)),
-    msgspec.Meta: lambda hint: (_new_meta, (dict(hint.__rich_repr__()),)),
+    msgspec.Meta: lambda hint: (
+        partial(msgspec.Meta, **dict(hint.__rich_repr__())),
+        (),
+    ),
 }
 """For the parts of annotations, by their exact type."""
 
@@ -39,7 +43,7 @@ def reduce_wrapper(value: Any) -> classes.ReduceTuple:
     if isinstance(value, typing.TypeAliasType):
         parameters = value.__type_params__
         if any(type(parameter) is not typing.TypeVar for parameter in parameters):
-            make = functools.partial(typing.TypeAliasType, type_params=parameters)
+            make = partial(typing.TypeAliasType, type_params=parameters)
             return make, (value.__name__, aliased(value))
         box: list[Any] = []  # filled afterwards, since an alias may refer to itself
         head = (
@@ -65,10 +69,6 @@ def _new_alias(name: str, parameters: str, box: list[Any]) -> Any:
 def _fill_alias(alias: Any, state: tuple[list[Any], Any]) -> None:
     own = {param.__name__: param for param in alias.__type_params__}
     state[0].append(substituted(state[1], own))
-
-
-def _new_meta(constraints: dict[str, Any]) -> msgspec.Meta:
-    return msgspec.Meta(**constraints)
 
 
 def _with_lru_cache(function: Callable[..., Any], parameters: dict[str, Any]) -> Any:

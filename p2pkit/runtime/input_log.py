@@ -1,6 +1,8 @@
-"""Records what a process and the hosts of its clusters read, for the cache of sweeps.
+"""Records the files and environment variables that a process reads.
 
-A host may be killed at any time, so it appends each input to a journal at once.
+The cache of sweeps runs a cell again when one of these inputs has changed. A worker
+records its own, and merges those of its clusters' hosts. A host may be killed at any
+time, so it appends each input to a journal at once.
 """
 
 import hashlib
