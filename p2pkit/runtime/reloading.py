@@ -72,13 +72,13 @@ def _patch(patcher: Any, patch: Any, module: ModuleType) -> bool:
         with tokenize.open(module.__file__) as file:
             new_source = file.read()
         # A patch reaches only the newest classes, and cells still hold the first ones.
-        if name in _reloaded or _outline(old_source) != _outline(new_source):
+        if name in _reloaded or _definitions(old_source) != _definitions(new_source):
             patcher.source_by_modname[name] = new_source
             return False
     return bool(patch(patcher, module))
 
 
-def _outline(source: str) -> list[str] | None:
+def _definitions(source: str) -> list[str] | None:
     """Return the assignments that may decide a struct's fields; None if invalid."""
     try:
         body = ast.parse(source).body
@@ -87,7 +87,7 @@ def _outline(source: str) -> list[str] | None:
     nodes = [node for statement in body for node in _outside_functions(statement)]
     names = [node for node in nodes if isinstance(node, ast.Name)]
     used = {name.id for name in names if isinstance(name.ctx, ast.Load)}
-    outline = []
+    definitions = []
     for node in nodes:
         match node:
             case ast.Assign([ast.Name(name)]) | ast.AnnAssign(ast.Name(name)) if (
@@ -95,10 +95,10 @@ def _outline(source: str) -> list[str] | None:
             ):
                 pass  # a constant that only functions read
             case ast.Assign() | ast.AnnAssign() | ast.FunctionDef(name="__post_init__"):
-                outline.append(ast.dump(node))
+                definitions.append(ast.dump(node))
             case ast.ClassDef(name, bases, keywords):  # IPython ignores edits of these
-                outline += [name, *map(ast.dump, [*bases, *keywords])]
-    return outline
+                definitions += [name, *map(ast.dump, [*bases, *keywords])]
+    return definitions
 
 
 def _outside_functions(node: ast.AST) -> Iterator[ast.AST]:

@@ -63,7 +63,7 @@ _SHARED = WeakKeyDictionary[type, set[str]]()
 """The variables that runs changed, by protocol; a replay would not change them."""
 
 _TABLES = WeakKeyDictionary[type, dict[str, tuple[Any, Any, bytes]]]()
-"""The outline, items and digest of large tables of constants: comparing is faster."""
+"""The shape, items and digest of large tables of constants: comparing is faster."""
 
 
 class _Digester(pickle.Pickler):
@@ -93,36 +93,43 @@ class _Digester(pickle.Pickler):
         if kind not in (set, frozenset, dict, list, tuple) or len(value) <= limit:
             return self._pickled(value)
         items = [] if kind in (set, frozenset) else value
-        outline = [len(value)]
+        shape = [len(value)]
         if kind is dict:
             items = list(value.values())
-            outline.append(next(reversed(value)))  # a new key is the last
+            shape.append(next(reversed(value)))  # a new key is the last
         with suppress(Exception):  # it has no copy, or now holds what does not compare
-            old_outline, copied, digest = self._tables[name]
-            if old_outline == outline and copied == items:
+            old_shape, copied, digest = self._tables[name]
+            if old_shape == shape and copied == items:
                 return digest
         kinds = set(map(type, items))
         if all(is_read_by_vars(x) and self.is_own(x.__module__) for x in kinds):
-            return self._pickled([outline, *kinds, *map(vars, items)])
-        digest = self._pickled([outline, items])
+            return self._pickled([shape, *kinds, *map(vars, items)])
+        digest = self._pickled([shape, items])
         if all(map(is_constant, items)):
-            self._tables[name] = outline, items[:], digest
+            self._tables[name] = shape, items[:], digest
         return digest
 
     def _pickled(self, value: Any) -> bytes:
         # Without the memo it does not matter which equal parts are identical.
-        for self.fast in True, False:
-            self._file.seek(0)
-            self._file.truncate()
-            self.clear_memo()
-            self._seen: dict[int, Any] = {}
-            self._queue = [value]
-            with suppress(ValueError, RecursionError):  # a list that contains itself
-                while self._queue:
-                    contents, self._queue = self._queue, []
-                    self.dump(contents)
-                break
+        if not self._dump_all(value, use_memo=False):
+            self._dump_all(value, use_memo=True)
         return sha256(self._file.getvalue()).digest()
+
+    def _dump_all(self, value: Any, *, use_memo: bool) -> bool:
+        """Replace the file's content by a value's; return whether that succeeded."""
+        self.fast = not use_memo
+        self._file.seek(0)
+        self._file.truncate()
+        self.clear_memo()
+        self._seen: dict[int, Any] = {}
+        self._queue = [value]
+        try:
+            while self._queue:
+                contents, self._queue = self._queue, []
+                self.dump(contents)
+        except ValueError, RecursionError:  # a list that contains itself
+            return False
+        return True
 
     def reducer_override(self, value: Any) -> Any:
         """Queue the content of what is not built in, so that depth is no limit."""
