@@ -10,7 +10,7 @@ from msgspec import Struct
 
 from p2pkit.calls.summary import CallMessage, CallSummary
 from p2pkit.calls.summary_text import some_names
-from p2pkit.protocols.wording import counted
+from p2pkit.core.value_text import counted
 
 
 class Attack(Struct, frozen=True):

@@ -24,9 +24,9 @@ from p2pkit.cluster.packets.capture import empty_packets
 from p2pkit.core import CaptureError, ClusterError, validate
 from p2pkit.core.driver import infrequent_gc
 from p2pkit.core.libraries import load
+from p2pkit.core.value_text import counted
 from p2pkit.observe.capture.packets import Packets, reserved
 from p2pkit.observe.guests import refuse_guest
-from p2pkit.protocols.wording import counted
 
 if TYPE_CHECKING:
     import pandas as pd

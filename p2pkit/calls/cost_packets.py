@@ -16,11 +16,11 @@ from p2pkit.calls.summary import HEADERS, OVERHEAD, PARTS, WASTE, Account
 from p2pkit.cluster.telemetry.causes import identify
 from p2pkit.core import CaptureError
 from p2pkit.core.errors import os_errors_as
+from p2pkit.core.value_text import counted
 from p2pkit.observe.capture import pcapng, synthesis
 from p2pkit.observe.capture.balance import Balance
 from p2pkit.observe.capture.ledger import TAP_REMARK
 from p2pkit.observe.capture.packets import Packets, checksum_of, write
-from p2pkit.protocols.wording import counted
 from p2pkit.runtime.files import save_file
 
 if TYPE_CHECKING:

@@ -14,9 +14,9 @@ from p2pkit.calls.summary import (
 )
 from p2pkit.calls.summary_text import sentence_of
 from p2pkit.core import Finished, Record
+from p2pkit.core.value_text import counted
 from p2pkit.observe.epidemic import receipt_of
 from p2pkit.observe.paths import Hop
-from p2pkit.protocols.wording import counted
 
 FIRST_COPIES_ONLY = "Only each node's first copy is shown; watch the call to see all."
 

@@ -10,7 +10,8 @@ from msgspec import Struct
 from p2pkit.calls.summary import DOWN, USEFUL, CallSummary, hops_of_route
 from p2pkit.cluster.telemetry.standing import BUILT_IN_TITLES
 from p2pkit.core import Address, Contact, Id, brief, short
-from p2pkit.protocols.wording import counted, listed
+from p2pkit.core.value_text import counted
+from p2pkit.protocols.wording import listed
 
 MAX_RESULT_CHARS = 40
 MAX_ERROR_CHARS = 90

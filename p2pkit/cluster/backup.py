@@ -20,7 +20,7 @@ import msgspec
 
 from p2pkit.cluster.control.run import ClusterRun
 from p2pkit.core import Address, ClusterError, P2PError, format_address
-from p2pkit.protocols.wording import counted
+from p2pkit.core.value_text import counted
 from p2pkit.runtime.files import decode_text, replace_file, require_writable
 
 if TYPE_CHECKING:

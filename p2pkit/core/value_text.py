@@ -1,4 +1,4 @@
-"""Shows a value from a node's state as short text, for pictures and tables.
+"""Shows a count, or a value from a node's state, as short text.
 
 The work is bounded however large the value is, and no `__repr__` of a user's class
 runs, since it may raise, take long or change the node.
@@ -193,3 +193,14 @@ def _runs(items: Iterable[str], is_whole: bool) -> Iterator[str]:
             yield f"{text} ({count} times)"
         else:
             yield from [text] * count
+
+
+def counted(number: int, noun: str, plural: str = "") -> str:
+    """Return a number with its noun; `plural` is for one that takes no plain s.
+
+    Examples
+    --------
+    >>> counted(1, "lab"), counted(2, "lab"), counted(2, "copy", "copies")
+    ('1 lab', '2 labs', '2 copies')
+    """
+    return f"{number:,} {noun if number == 1 else plural or f'{noun}s'}"

@@ -13,14 +13,3 @@ def listed(items: Iterable[object]) -> str:
     """
     *first, last = [str(item) for item in items] or ["no node"]
     return f"{', '.join(first)} and {last}" if first else last
-
-
-def counted(number: int, noun: str) -> str:
-    """Return a number with a noun that has a regular plural.
-
-    Examples
-    --------
-    >>> counted(1, "hop"), counted(2, "hop")
-    ('1 hop', '2 hops')
-    """
-    return f"{number:,} {noun}{'s' * (number != 1)}"

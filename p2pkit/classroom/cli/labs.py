@@ -117,7 +117,7 @@ def release(
     from p2pkit.classroom.lab_files.release import release_to_all
     from p2pkit.classroom.lab_files.verify import require_unsolved
     from p2pkit.classroom.labs.lab import require_secret
-    from p2pkit.classroom.labs.wording import pluralize
+    from p2pkit.core.value_text import counted
 
     if student is not None and roster is not None:
         fail("pass --student or --roster, not both")
@@ -142,7 +142,7 @@ def release(
         require_unsolved(sources, chosen)
         _report_cuts(sources, chosen)
         paths = write_released(sources, target, student or "", secret, chosen)
-        say(f"{pluralize(len(paths), 'lab')} in {target}")
+        say(f"{counted(len(paths), 'lab')} in {target}")
         return
     group = Classroom(settings)
     assert group.roster is not None
@@ -155,7 +155,7 @@ def release(
     with progress("releasing", len(students)) as advance:
         for recipient in release_to_all(group.course, target, students, secret, chosen):
             advance(recipient)
-    say(f"{pluralize(len(students), 'student')} in {target}")
+    say(f"{counted(len(students), 'student')} in {target}")
     if archive:
         from p2pkit.runtime.files import save_file
 
@@ -195,7 +195,7 @@ def similar(
     """Show pairs of submissions that share code side by side; runs none of it."""
     from p2pkit.classroom.grading.reports.comparison import compare
     from p2pkit.classroom.lab_files import released
-    from p2pkit.classroom.labs.wording import pluralize
+    from p2pkit.core.value_text import counted
     from p2pkit.runtime.files import save_file
 
     settings = settings_of(
@@ -213,7 +213,7 @@ def similar(
             save_file(path, page.encode())
             for pair in pairs:
                 say(f"{slug}: {pair.one} and {pair.other} share {pair.share:.0%}")
-            say(f"{slug}: {pluralize(len(pairs), 'similar pair')}: see {path}")
+            say(f"{slug}: {counted(len(pairs), 'similar pair')}: see {path}")
     for remark in collection.remarks:
         warn(format_remark(remark))
     if not works:

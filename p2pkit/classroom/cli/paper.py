@@ -52,7 +52,6 @@ def paper(
     test's name and the student's id. Both files go to grades/paper/.
     """
     from p2pkit.classroom.lab_files.rosters import roster_in
-    from p2pkit.classroom.labs.wording import pluralize
     from p2pkit.classroom.paper.sheets import (
         keeps_answers,
         key_html,
@@ -60,6 +59,7 @@ def paper(
         sheets_html,
     )
     from p2pkit.classroom.paper.topics import TOPICS, require_topic
+    from p2pkit.core.value_text import counted
     from p2pkit.runtime.files import save_file
 
     if not TEST_NAME.fullmatch(test):
@@ -107,7 +107,7 @@ def paper(
     prepare_output(settings.out)
     save_file(key_file, key)
     save_file(sheets_file, sheets_html(test, sheets).encode())
-    say(f"{pluralize(len(sheets), 'sheet')} on {', '.join(chosen)}: {sheets_file}")
+    say(f"{counted(len(sheets), 'sheet')} on {', '.join(chosen)}: {sheets_file}")
     say(f"the key, for you alone: {key_file}")
 
 

@@ -9,6 +9,7 @@ from collections.abc import Mapping
 
 import msgspec
 
+from p2pkit.core.value_text import counted
 from p2pkit.net.node import WireCount
 from p2pkit.observe.capture.recording import Report
 
@@ -104,7 +105,7 @@ class Balance(msgspec.Struct, frozen=True, kw_only=True):
         return self._summary() if self._went_well else self._all_counts()
 
     def _summary(self) -> str:
-        parts = [f"captured {_counted(self.kept, 'packet')}, and lost none"]
+        parts = [f"captured {counted(self.kept, 'packet')}, and lost none"]
         for count, unit, template in (
             (self.sent, "datagram", "nodes sent {}"),
             (self.stream_sent, "byte", "nodes sent {} on streams"),
@@ -114,7 +115,7 @@ class Balance(msgspec.Struct, frozen=True, kw_only=True):
             (self.broken, "stream", "{} broke off"),
         ):
             if count:
-                parts.append(template.format(_counted(count, unit)))
+                parts.append(template.format(counted(count, unit)))
         if not self.asked:
             parts.append(_NO_COUNTS)
         return "; ".join(parts)
@@ -149,10 +150,6 @@ class Balance(msgspec.Struct, frozen=True, kw_only=True):
         if self.trouble:
             parts.append(self.trouble)
         return "; ".join(parts)
-
-
-def _counted(count: int, unit: str) -> str:
-    return f"1 {unit}" if count == 1 else f"{count:,} {unit}s"
 
 
 def compute_balance(

@@ -16,12 +16,12 @@ from p2pkit.core.description import (
     Scene,
     Script,
 )
+from p2pkit.core.value_text import counted
 from p2pkit.protocols.anti_entropy.node import AntiEntropy
 from p2pkit.protocols.anti_entropy.store import latest
 from p2pkit.protocols.scripts import BASE_CONTRACT, await_agreement, on_its_side
 from p2pkit.protocols.spread_drawing import arrival, latest_spread
 from p2pkit.protocols.useful import of_class
-from p2pkit.protocols.wording import counted
 
 FRESH = "fresh replica (squares: its keys)"
 STALE = "stale: lacks a later write"

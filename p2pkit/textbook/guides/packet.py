@@ -21,11 +21,12 @@ from p2pkit.core.description import (
     expect,
 )
 from p2pkit.core.guide import Guide, Opened, Sent, Slide
+from p2pkit.core.value_text import counted
 from p2pkit.protocols.kademlia import Kademlia
 from p2pkit.protocols.kademlia import messages as m
 from p2pkit.protocols.kademlia.description import DESCRIPTIONS
 from p2pkit.protocols.kademlia.distance import ID_BITS
-from p2pkit.textbook.guides.wording import counted, listed
+from p2pkit.textbook.guides.wording import listed
 
 ID_BYTES = ID_BITS // 8
 

@@ -8,11 +8,12 @@ from typing import Any
 from p2pkit.core import Heard
 from p2pkit.core.description import Look, Script, Stage, Trail, expect
 from p2pkit.core.guide import Guide, Listing, Question, Sent, Slide
+from p2pkit.core.value_text import counted
 from p2pkit.textbook import flooding, random_walk
 from p2pkit.textbook.guides import scenarios, sentences
 from p2pkit.textbook.guides.roles import all_nodes, choose_actor, note_action
 from p2pkit.textbook.guides.sentences import is_a
-from p2pkit.textbook.guides.wording import counted, listed
+from p2pkit.textbook.guides.wording import listed
 
 POSITIONS = (
     (-1.0, 0.0), (-0.66, -0.42), (-0.66, 0.42), (-0.33, 0.0), (0.0, -0.42),

@@ -3,7 +3,6 @@
 from collections.abc import Collection
 from itertools import pairwise
 
-from p2pkit.protocols.wording import counted as counted
 from p2pkit.protocols.wording import listed as listed
 from p2pkit.textbook.kademlia import ID_BITS
 

@@ -5,7 +5,8 @@ from collections.abc import Iterator, Sequence
 from typing import Any
 
 from p2pkit.calls.summary_text import duration_text
-from p2pkit.protocols.wording import counted, listed
+from p2pkit.core.value_text import counted
+from p2pkit.protocols.wording import listed
 from p2pkit.view.code.comparison import PHASE_CLAIMS, Side
 from p2pkit.view.code.pictures import DrawnOperation
 from p2pkit.view.code.story import Narrator

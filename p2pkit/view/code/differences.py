@@ -4,9 +4,9 @@ from collections.abc import Iterator, Sequence
 from itertools import zip_longest
 from typing import Any
 
-from p2pkit.core.value_text import value_text
+from p2pkit.core.value_text import counted, value_text
 from p2pkit.introspection.type_hints import signature
-from p2pkit.protocols.wording import counted, listed
+from p2pkit.protocols.wording import listed
 from p2pkit.view.code import answer
 from p2pkit.view.code.comparison import (
     PHASE_CLAIMS,

@@ -10,8 +10,8 @@ from itertools import cycle
 from math import hypot, sqrt
 from statistics import fmean
 
+from p2pkit.core.value_text import counted
 from p2pkit.observe.frames import Note
-from p2pkit.protocols.wording import counted
 from p2pkit.view.model.layout import (
     MAX_LARGE_NODES,
     Position,

@@ -7,8 +7,9 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import Any, NamedTuple
 
 from p2pkit.calls.summary import CallMessage, CallSummary, Role
+from p2pkit.core.value_text import counted
 from p2pkit.observe.frames import HUES, Note
-from p2pkit.protocols.wording import counted, listed
+from p2pkit.protocols.wording import listed
 from p2pkit.view.model.layout import Positions, evened_out, places
 from p2pkit.view.model.picture import (
     ATTACKER_COLOR,

@@ -51,10 +51,10 @@ from p2pkit.classroom.labs.lab2_search.wire import (
     config_of,
     network_of,
 )
-from p2pkit.classroom.labs.wording import pluralize
 from p2pkit.core import Address, LabError, Rng, topologies
 from p2pkit.core.driver import seeded
 from p2pkit.core.topologies import Links
+from p2pkit.core.value_text import counted
 from p2pkit.faults import Constant, Link
 from p2pkit.harness import (
     Act,
@@ -345,9 +345,9 @@ def respects_ttl(subject: Subject, case: Case) -> Verdict:
 def _depth_error(run: Run, reached: dict[int, int], depths: Mapping[int, int]) -> str:
     """Describe how a flood's hop counts, by node, differ from the true depths."""
     if len(reached) != len(depths):
-        return f"it reaches {pluralize(len(reached), 'node')} instead of {len(depths)}"
+        return f"it reaches {counted(len(reached), 'node')} instead of {len(depths)}"
     node = next(node for node in depths if reached.get(node) != depths[node])
-    place = f"{run.names[node]} is {pluralize(depths[node], 'hop')} away"
+    place = f"{run.names[node]} is {counted(depths[node], 'hop')} away"
     if node not in reached:
         return f"{place}, and is not reached"
     return f"{place}, but the query's hop count says {reached[node]}"
@@ -591,7 +591,7 @@ def expands_ring(subject: Subject, case: Case) -> Verdict:
             "each ring is a new query",
             len(ids) > 1 and len(set(ids)) == len(ids),
             "a new id for each ring",
-            f"{pluralize(len(set(ids)), 'id')} in {pluralize(len(ids), 'ring')}",
+            f"{counted(len(set(ids)), 'id')} in {counted(len(ids), 'ring')}",
             "the neighbors drop an old id as a duplicate" if len(ids) > 1 else "",
         ),
         _check_after_hit(subject, case),
@@ -1226,7 +1226,7 @@ def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
             "the hit reaches the asker",
             was_found(run, asker),
             "a hit",
-            pluralize(run.ask(asker, "found", TITLE), "hit"),
+            counted(run.ask(asker, "found", TITLE), "hit"),
             "pass 1.3 first",
         ),
     )

@@ -36,9 +36,9 @@ from p2pkit.classroom.labs.check import (
 )
 from p2pkit.classroom.labs.evidence import seen_in, worst
 from p2pkit.classroom.labs.lab3_chord import wire
-from p2pkit.classroom.labs.wording import pluralize
 from p2pkit.core import Contact, LabError, Rng
 from p2pkit.core.driver import seeded
+from p2pkit.core.value_text import counted
 from p2pkit.faults import Constant, Link
 from p2pkit.harness import (
     Act,
@@ -231,9 +231,7 @@ def _describe_keys(got: object, right: list[int]) -> str:
         return f"{got!r}, which is no list of keys"
     missing = [key for key in right if key not in got]
     extra = [key for key in got if key not in right]
-    return (
-        f"{pluralize(len(got), 'key')}; {len(missing)} missing, {len(extra)} too many"
-    )
+    return f"{counted(len(got), 'key')}; {len(missing)} missing, {len(extra)} too many"
 
 
 def _handover_overlay(ids: list[int], place: int) -> Overlay:
@@ -747,7 +745,7 @@ def _check_fingers(harness: Harness, asked: list[int], bits: int) -> list[Findin
                 "it looks up me.id + 2**i, around the ring",
                 bool(asked) and not odd,
                 f"keys such as {harness.text(min(starts))}",
-                f"{pluralize(len(asked), 'lookup')}, {len(odd)} of them for other keys",
+                f"{counted(len(asked), 'lookup')}, {len(odd)} of them for other keys",
                 "does i stay below `bits`, and does the sum wrap around?"
                 if odd
                 else "",

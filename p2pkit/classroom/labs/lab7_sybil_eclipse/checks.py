@@ -74,9 +74,9 @@ from p2pkit.classroom.labs.lab7_sybil_eclipse.wire import (
     make_id,
     net_of,
 )
-from p2pkit.classroom.labs.wording import pluralize
 from p2pkit.core import Address, Contact, LabError, Message, Rng
 from p2pkit.core.driver import seeded
+from p2pkit.core.value_text import counted
 from p2pkit.faults import Constant, Link
 from p2pkit.harness import (
     Act,
@@ -918,7 +918,7 @@ def tries_disjoint_paths(subject: Subject, case: Case) -> Verdict:
             "a path that found nothing is followed by another one",
             len(set(asked)) > k,
             f"more than the {k} peers of the first path",
-            f"{pluralize(len(set(asked)), 'peer')} asked",
+            f"{counted(len(set(asked)), 'peer')} asked",
             "another_way() returns contacts that are not in `asked`",
             2.0,
         ),
@@ -929,8 +929,8 @@ def tries_disjoint_paths(subject: Subject, case: Case) -> Verdict:
                 f"none is asked twice, on {DISJOINT} paths at most",
                 len(asked) == len(set(asked)) <= DISJOINT * k,
                 f"up to {DISJOINT * k} peers, once each",
-                f"{pluralize(len(asked), 'request')} to "
-                + pluralize(len(set(asked)), "peer"),
+                f"{counted(len(asked), 'request')} to "
+                + counted(len(set(asked)), "peer"),
                 "leave out the contacts in `asked`",
             ),
         ),
@@ -938,7 +938,7 @@ def tries_disjoint_paths(subject: Subject, case: Case) -> Verdict:
             f"and each path begins with {k} peers, if there are so many",
             len(set(asked)) == DISJOINT * k,
             f"{DISJOINT * k} peers",
-            f"{pluralize(len(set(asked)), 'peer')} asked",
+            f"{counted(len(set(asked)), 'peer')} asked",
             "are at least `self.config.k` of the remaining contacts returned?",
         ),
         deduction(

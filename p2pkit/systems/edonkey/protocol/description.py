@@ -17,8 +17,8 @@ from p2pkit.core.description import (
     Trail,
     expect,
 )
+from p2pkit.core.value_text import counted
 from p2pkit.protocols.useful import of_class
-from p2pkit.protocols.wording import counted
 from p2pkit.systems.edonkey.protocol.node import Edonkey
 from p2pkit.systems.edonkey.protocol.server import Ed2kServer
 

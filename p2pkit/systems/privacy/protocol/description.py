@@ -20,10 +20,10 @@ from p2pkit.core.description import (
     Trail,
     expect,
 )
+from p2pkit.core.value_text import counted
 from p2pkit.protocols.rumor import Learned, rumor_id
 from p2pkit.protocols.scripts import await_spread, random_workload, receivers
 from p2pkit.protocols.useful import of_class
-from p2pkit.protocols.wording import counted
 from p2pkit.systems.privacy.protocol.dandelion import Dandelion, Stemmed
 from p2pkit.systems.privacy.protocol.onion import HOPS, Onion
 

@@ -6,9 +6,9 @@ from typing import Any, NamedTuple
 from p2pkit.calls.attack import attack_of
 from p2pkit.calls.summary import CallSummary
 from p2pkit.core import short
+from p2pkit.core.value_text import counted
 from p2pkit.observe.frames import Scene
 from p2pkit.observe.paths import Hop
-from p2pkit.protocols.wording import counted
 from p2pkit.view.model.layout import id_bits, id_fraction
 from p2pkit.view.model.picture import PART_COLORS, NodeMarker
 from p2pkit.view.render.operation.by_hop import draw_by_hop
