@@ -1,4 +1,4 @@
-"""The foundation: ids, contacts, messages, events, errors, settings and `Context`."""
+"""What a protocol is written with: `Context`, ids, messages, events and settings."""
 
 from typing import TYPE_CHECKING
 

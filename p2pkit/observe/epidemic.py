@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from math import inf
 from typing import Any, NamedTuple
 
-from p2pkit.core import Address, Counters, Event, Record
+from p2pkit.core import Counters, Event, Record
 from p2pkit.core.trace import check_item, kept
 from p2pkit.core.trace_losses import receipt_of as receipt_of
 from p2pkit.observe.verdict import Verdict
@@ -68,7 +68,7 @@ def first_heard(trace: Iterable[Record], what: Any) -> dict[str, Receipt]:
 
 __all__ = [
     "CARRYING", "Epidemic", "covered", "epidemic", "first_heard", "messages",
-    "same_data", "tellers",
+    "same_data",
 ]  # fmt: skip
 
 CARRYING = ("Tell",)
@@ -119,16 +119,6 @@ class Epidemic:
         0 for a spanning tree; NaN if only the origin has the rumor.
         """
         return self.tells / (self.heard - 1) - 1 if self.heard > 1 else float("nan")
-
-
-def tellers(
-    trace: Iterable[Record], rumor: bytes, names: dict[Address, str]
-) -> dict[str, str | None]:
-    """Return each node's parent in the dissemination tree; None for the origin."""
-    return {
-        node: None if receipt.sender is None else names.get(tuple(receipt.sender))
-        for node, receipt in first_heard(trace, rumor).items()
-    }
 
 
 def epidemic(

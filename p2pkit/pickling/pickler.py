@@ -252,7 +252,9 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
                 late = {name: self._substitute(value)}
                 copy = self.uses.copy_of(module)
                 self._pending.append(Call(modules.set_variables, copy, late))
-            elif self.in_optional_part and (cause := problem(value, with_code)):
+            elif self.in_optional_part and (
+                cause := problem(value, with_code=with_code)
+            ):
                 reason = f"{describe(f'{module}.{name}', value, cause)}. {REMEDY}"
                 taken[name] = modules.NotCopied(reason)
                 self.left_out.add(id(value))
@@ -544,7 +546,7 @@ class _DataUnpickler(pickle.Unpickler):
         return self._code[index]
 
 
-def problem(value: Any, with_code: bool = False) -> str:
+def problem(value: Any, *, with_code: bool = False) -> str:
     """Say why a value cannot be pickled; return "" if it can."""
     pickler = Pickler if with_code else _DataPickler
     try:

@@ -2,7 +2,7 @@
 
 from msgspec.structs import astuple
 
-from p2pkit.core import Event, Heard
+from p2pkit.core import Heard
 from p2pkit.core.description import Hue, Look, Overview, Trail
 
 SOURCE = "publisher"
@@ -22,9 +22,9 @@ RUMOR_COLORS: dict[str, Hue] = {
 }
 
 
-def is_named(event: Event, name: str) -> bool:
-    """Return whether an event's class has this name; a pasted listing has its own."""
-    return type(event).__name__ == name
+def is_a(value: object, name: str) -> bool:
+    """Return whether a value's class has this name; a pasted listing has its own."""
+    return type(value).__name__ == name
 
 
 def latest_spread(overview: Overview) -> dict[str, Heard]:
@@ -75,7 +75,7 @@ def draw_rumor(overview: Overview) -> dict[str, Look]:
     spread = latest_spread(overview)
     looks = {}
     # A path from the trace is drawn with the present looks, in which nothing is hot.
-    cooling = [x for x in overview.upcoming if is_named(x.event, "Cooled")]
+    cooling = [x for x in overview.upcoming if is_a(x.event, "Cooled")]
     still_hot = {(x.node, *astuple(x.event)) for x in cooling}
     for name, look in overview.looks.items():
         known, hot = look.data or (0, ())

@@ -1,1 +1,1 @@
-"""The typed data that crosses to a proxy from code that is not trusted."""
+"""The typed data that comes from untrusted code: a room's guests and the sandbox."""

@@ -39,7 +39,7 @@ from p2pkit.protocols.ring_drawing import draw_split_ring
 from p2pkit.protocols.spread_drawing import (
     RUMOR_COLORS,
     draw_rumor,
-    is_named,
+    is_a,
     latest_spread,
 )
 from p2pkit.protocols.useful import of_class
@@ -49,7 +49,6 @@ from p2pkit.textbook.flooding import Flooding
 from p2pkit.textbook.guides import chord, kademlia, rumor
 from p2pkit.textbook.guides import search as search_guides
 from p2pkit.textbook.guides.search import HOLDER, QUERY, REACHED, SEARCHER
-from p2pkit.textbook.guides.sentences import is_a
 from p2pkit.textbook.guides.wording import shown_bits
 from p2pkit.textbook.kademlia import ID_BITS, Kademlia, hash_of
 from p2pkit.textbook.random_walk import RandomWalk
@@ -407,7 +406,7 @@ def _owners(overview: Overview, query: bytes) -> set[str]:
     return {
         record.node
         for record in overview.records
-        if is_named(record.event, "Matched") and astuple(record.event) == (query,)
+        if is_a(record.event, "Matched") and astuple(record.event) == (query,)
     }
 
 

@@ -5,7 +5,7 @@ from math import isnan
 import pytest
 
 from p2pkit.core import Counters, Event, Record, Tally
-from p2pkit.observe.epidemic import epidemic, first_heard, tellers
+from p2pkit.observe.epidemic import epidemic, first_heard
 from p2pkit.protocols.rumor import Learned
 
 ADDRESSES = {("127.0.0.1", 7000 + i): f"n{i}" for i in range(4)}
@@ -86,7 +86,8 @@ def test_uses_earliest_record_regardless_of_trace_order():
     trace = [learned(2.0, "n1", "n2"), learned(1.0, "n1", "n0"), learned(0.0, "n0")]
 
     assert first_heard(trace, RUMOR)["n1"].at_s == 1.0
-    assert tellers(trace, RUMOR, ADDRESSES) == {"n0": None, "n1": "n0"}
+    assert first_heard(trace, RUMOR)["n0"].sender is None
+    assert first_heard(trace, RUMOR)["n1"].sender == ADDRESS_OF["n0"]
 
 
 def test_accepts_any_event_with_rumor_and_sender_fields():
@@ -96,4 +97,4 @@ def test_accepts_any_event_with_rumor_and_sender_fields():
     ]
 
     assert epidemic(trace, RUMOR, ["n0", "n1"], sent()).coverage == 1.0
-    assert tellers(trace, RUMOR, ADDRESSES)["n1"] == "n0"
+    assert first_heard(trace, RUMOR)["n1"].sender == ADDRESS_OF["n0"]

@@ -20,7 +20,7 @@ from p2pkit.harness import Verdict
 
 
 class CheckedLab(Protocol):
-    """What a loader needs of a `Lab`."""
+    """What a loader needs of a `Lab`, whose module imports this one."""
 
     @property
     def slug(self) -> str: ...

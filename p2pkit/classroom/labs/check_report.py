@@ -3,7 +3,6 @@
 import io
 import os
 import re
-import sys
 from collections.abc import Iterator
 from dataclasses import dataclass
 from html import escape
@@ -16,6 +15,7 @@ from p2pkit.core.libraries import load
 from p2pkit.harness import Chart, Exchange, Finding, Overlay, Picture, Verdict
 from p2pkit.harness.scenarios.findings import NO_ERROR
 from p2pkit.observe.frames import MessageTransit
+from p2pkit.runtime.notebooks import ipython_shell
 
 MAX_MEASURED_CHARS = 60
 """Maximum length of a measured value that is shown for a passed finding."""
@@ -116,8 +116,7 @@ class NotebookPicture:
 
 def show(what: Any, metadata: dict[str, Any] | None = None) -> None:
     """Display an object in the notebook; does nothing outside IPython."""
-    ipython = sys.modules.get("IPython")
-    if ipython is not None and ipython.get_ipython() is not None:
+    if ipython_shell() is not None:
         from IPython.display import display
 
         display(what, metadata=metadata)  # type: ignore[no-untyped-call]

@@ -46,7 +46,7 @@ def map_parallel[C, T](
     work = packer.pack(run, first=True)
     context = get_context("spawn")  # the caller may have threads
     reader, writer = context.Pipe(duplex=False)
-    others = max(1, min(most or processor_count(), len(cases)) - here_too)
+    others = max(1, min(most or os.process_cpu_count() or 1, len(cases)) - here_too)
     with undebugged_children(), safe_path():  # this starts the resource tracker
         pool = ProcessPoolExecutor(others, context, _init_worker, (reader,))
     worker_ends = _worker_ends(pool)
@@ -89,11 +89,6 @@ def _worker_ends(pool: Any) -> list[Connection]:
 
     calls.close = close_once
     return [calls, pool._result_queue._writer]
-
-
-def processor_count() -> int:
-    """Return how many processors this process may use."""
-    return os.process_cpu_count() or 1
 
 
 @contextmanager

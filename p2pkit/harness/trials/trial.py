@@ -6,6 +6,7 @@ run can be replayed and shrunk. ``single_run.py`` makes one run; ``run_checks.py
 """
 
 import gc
+import os
 from bisect import bisect
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -39,7 +40,7 @@ from p2pkit.harness.support import validation, watchdog
 from p2pkit.harness.support.asyncio_programs import hash_seed, is_asyncio, replay_advice
 from p2pkit.harness.support.statistics import Rate, try_often, wilson
 from p2pkit.harness.support.validation import require
-from p2pkit.harness.support.worker_processes import map_parallel, processor_count
+from p2pkit.harness.support.worker_processes import map_parallel
 from p2pkit.harness.support.workload_types import Arguments, Client
 from p2pkit.harness.trials import arguments, recovery, seed_checks
 from p2pkit.harness.trials.calibration import profile_protocol
@@ -470,7 +471,7 @@ class Trial:
             that ran.
         """
         todo = validation.seed_list(seeds)
-        workers = processor_count() if processes is None else processes
+        workers = (os.process_cpu_count() or 1) if processes is None else processes
         validation.require_counts(processes=workers)
         if is_asyncio(self.protocol) and hash_seed() is None:
             workers = 1  # a failure that a worker finds might not replay here

@@ -8,6 +8,7 @@ from p2pkit.core import Id, PeerUnreachable, RequestTimeout
 from p2pkit.core.description import Key, Look, Script, Stage, Trail, expect
 from p2pkit.core.guide import Guide, Listing, Question, Sent, Slide
 from p2pkit.core.value_text import counted
+from p2pkit.protocols.spread_drawing import is_a
 from p2pkit.textbook.chord import (
     ID_BITS,
     Chord,
@@ -16,7 +17,6 @@ from p2pkit.textbook.chord import (
 )
 from p2pkit.textbook.guides import scenarios, sentences
 from p2pkit.textbook.guides.roles import all_nodes, choose_actor, note_action
-from p2pkit.textbook.guides.sentences import is_a
 from p2pkit.textbook.guides.wording import shown_bits
 
 MIN_SHOWN_BITS = 6

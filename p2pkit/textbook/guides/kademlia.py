@@ -9,9 +9,9 @@ from p2pkit.core import Contact, Id, P2PError, RequestTimeout
 from p2pkit.core.description import Key, Look, Range, Script, Stage, Trail, expect
 from p2pkit.core.guide import Guide, Listing, Question, Sent, Slide
 from p2pkit.core.value_text import counted
+from p2pkit.protocols.spread_drawing import is_a
 from p2pkit.textbook.guides import scenarios, sentences
 from p2pkit.textbook.guides.roles import all_nodes, choose_actor, note_action
-from p2pkit.textbook.guides.sentences import is_a
 from p2pkit.textbook.guides.wording import listed, shown_bits
 from p2pkit.textbook.kademlia import (
     ID_BITS,

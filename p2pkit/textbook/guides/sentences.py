@@ -9,6 +9,7 @@ from collections.abc import Callable
 from typing import Any
 
 from p2pkit.core import Address
+from p2pkit.protocols.spread_drawing import is_a
 from p2pkit.textbook.guides.wording import listed
 
 NameOf = Callable[[Address], str]
@@ -18,11 +19,6 @@ WHY_LOG_N = (
     "Halving n nodes takes log₂ n steps: only 20 for a million.",
 )
 """From a distance that halves to the length of a lookup, in both DHTs."""
-
-
-def is_a(message: Any, kind: str) -> bool:
-    """Return whether a message's class has this name."""
-    return type(message).__name__ == kind
 
 
 def kademlia(source: str, target: str, message: Any, name_of: NameOf) -> str:

@@ -31,6 +31,7 @@ def digests(root: Path) -> tuple[bytes, bytes]:
 
 
 def change(copy: Path, name: str) -> None:
+    assert (copy / name).exists()
     with (copy / name).open("a") as file:
         file.write("# another line\n")
 
@@ -40,13 +41,13 @@ def change(copy: Path, name: str) -> None:
     ("name", "is_shared"),
     [
         ("harness/scenarios/findings.py", True),
-        ("harness/on_sockets.py", True),
-        ("classroom/sandbox/values.py", True),
+        ("cluster/backends/real.py", True),
+        ("proxies/values.py", True),
         ("classroom/cells/slicing.py", True),
         ("classroom/lab_files/regions.py", True),
         (f"{LABS}/check.py", True),
         ("sim/scheduler.py", True),
-        ("core/collector.py", True),
+        ("introspection/attributes.py", True),
         (f"{LABS}/{SLUG}/checks.py", False),
     ],
 )
