@@ -44,9 +44,9 @@ def change(copy: Path, name: str) -> None:
         ("cluster/backends/real.py", True),
         ("proxies/values.py", True),
         ("classroom/cells/slicing.py", True),
-        ("classroom/lab_files/regions.py", True),
+        ("classroom/lab_files/release.py", True),
         (f"{LABS}/check.py", True),
-        ("sim/scheduler.py", True),
+        ("sim/simulation.py", True),
         ("introspection/attributes.py", True),
         (f"{LABS}/{SLUG}/checks.py", False),
     ],
@@ -62,7 +62,7 @@ def test_code_that_decides_grades_changes_a_digest(copy, name, is_shared):
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    "name", ["cli/grade.py", "view/live.py", f"{LABS}/lab1_gossip/push.py"]
+    "name", ["cli/demo.py", "view/live.py", f"{LABS}/lab1_gossip/wire.py"]
 )
 def test_unrelated_code_does_not_change_the_digests(copy, name):
     change(copy, name)
