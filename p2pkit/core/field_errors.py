@@ -9,14 +9,20 @@ from types import NoneType, UnionType
 from typing import Annotated, Any, Literal, Union, get_args, get_origin
 
 import msgspec
+from msgspec.inspect import CustomType, type_info
 
+from p2pkit.core.addresses import Id
 from p2pkit.core.errors import LocalProtocolError, brief
+from p2pkit.introspection.type_hints import annotation_parts
 
 _WRONG_TYPE = re.compile(
     r"Expected `[^`]+`( of [\w ]+)?, got |Object missing required field"
     r"|Invalid (enum )?value "
 )
 """How msgspec reports another type, tuple length or struct, and an unknown choice."""
+
+_OTHER_TYPE = re.compile(r"Expected `[^`]+`, got |Invalid (enum )?value ")
+"""The reports that say no more than the declared type and the value do."""
 
 _FIELD_IN_PATH = re.compile(r"`\$(?:\.(?P<name>[^.\[`]+)|\[(?P<index>\d+)\])")
 
@@ -94,10 +100,29 @@ def describe_refusal(message: msgspec.Struct, error: Exception) -> str:
     if field is None:
         return f"{type(message).__name__} is invalid ({error})"
     clause = describe_field(message, field)
-    if is_wrong_type(error) and str(error).endswith(f" - at `$.{field.encode_name}`"):
+    is_whole = str(error).endswith(f" - at `$.{field.encode_name}`")
+    if is_wrong_type(error) and is_whole and _OTHER_TYPE.match(str(error)):
         return clause
     detail = str(error).replace("`$.", "`").replace(" - at ", " at ")
     return f"{clause} ({detail})"
+
+
+def annotation_advice(field: msgspec.structs.FieldInfo | None) -> str:
+    """Return how to correct a field's type if it is unsupported or has one item."""
+    for part in annotation_parts(field.type) if field else ():
+        kind = get_origin(part) or part
+        is_class = isinstance(kind, type) and kind not in (Id, object)
+        if is_class and isinstance(type_info(part), CustomType):
+            return (
+                f"Messages do not support {_type_text(kind)}: declare a dict, a list "
+                "or a struct, and convert the value"
+            )
+        if kind is tuple and len(get_args(part)) == 1:
+            item = _type_text(get_args(part)[0])
+            return (
+                f"tuple[{item}] has one item: for any number, write tuple[{item}, ...]"
+            )
+    return ""
 
 
 def _type_text(annotation: Any) -> str:

@@ -6,7 +6,7 @@ checker imports. One that cannot be evaluated is returned as text, as if it were
 
 import inspect
 from annotationlib import Format, ForwardRef
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from functools import partial
 from types import GenericAlias
 from typing import Any, TypeVar, get_args
@@ -71,3 +71,10 @@ def substituted(hint: Any, types: dict[str, Any]) -> Any:
         types.get(parameter.__name__, parameter) for parameter in holder.__parameters__
     )
     return get_args(holder[arguments])[0] if arguments else hint
+
+
+def annotation_parts(annotation: Any) -> Iterator[Any]:
+    """Yield an annotation and its arguments, at any depth."""
+    yield annotation
+    for argument in get_args(annotation):
+        yield from annotation_parts(argument)

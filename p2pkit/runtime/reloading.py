@@ -3,7 +3,8 @@
 IPython updates a class in place, by assigning to its attributes. But the fields and
 defaults of a msgspec struct are fixed when the class is made, and an assignment hides
 the field of every instance. So an edit of a field reloads the whole module, and the
-new class takes the place of the old one wherever a module or a class names it.
+new class takes the place of the old one wherever a module or a class names it, and in
+the user's tables, such as ``{Ask: handler}``.
 
 This wraps three functions of IPython. A metaclass for our structs would not cover the
 user's plain structs, and would conflict with a metaclass of the user's.
@@ -12,14 +13,18 @@ user's plain structs, and would conflict with a metaclass of the user's.
 import ast
 import sys
 import tokenize
-from collections.abc import Iterator
-from functools import partial, partialmethod
-from types import FunctionType, ModuleType
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from functools import cache, partial, partialmethod, reduce, singledispatchmethod
+from operator import is_not, or_
+from types import FunctionType, MappingProxyType, ModuleType, UnionType
 from typing import Any, get_args
 
 import msgspec
 
-from p2pkit.introspection.type_hints import get_annotations
+from p2pkit.introspection.attributes import SCALARS, is_read_by_vars
+from p2pkit.introspection.type_hints import annotation_parts, get_annotations
+from p2pkit.introspection.user_code import is_library_module
 from p2pkit.runtime.notebooks import ipython_shell
 
 _OUTDATED = "_p2pkit_outdated"
@@ -170,22 +175,67 @@ def _reload(reload: Any, codec_class: type, *args: Any, **kwargs: Any) -> Any:
 def _replace_references(codec_class: type) -> None:
     modules = [x for x in list(sys.modules.values()) if type(x) is ModuleType]
     classes = _subclasses(object)
+    is_library = cache(is_library_module)
+    seen: dict[int, tuple[Any, Any]] = {}
     for owner in (*modules, *classes):
+        home = vars(owner).get(
+            "__name__" if type(owner) is ModuleType else "__module__"
+        )
+        is_users = type(home) is str and home in sys.modules and not is_library(home)
         for name, value in list(vars(owner).items()):
             if _is_replaced(value):
                 setattr(owner, name, _replaced[value])
             elif issubclass(type(value), codec_class):
                 value._replace_types(_replaced)
+            elif is_users and not name.startswith("__"):
+                with suppress(RecursionError):  # a long chain of data is no table
+                    if (new := _with_new_classes(value, seen)) is not value:
+                        setattr(owner, name, new)
     for kind in filter(_is_struct, classes - _replaced.keys()):
         for annotation in get_annotations(kind).values():
-            for part in filter(_is_replaced, _parts(annotation)):
+            for part in filter(_is_replaced, annotation_parts(annotation)):
                 setattr(kind, _OUTDATED, part.__qualname__)
 
 
-def _parts(annotation: Any) -> Iterator[Any]:
-    yield annotation
-    for argument in get_args(annotation):
-        yield from _parts(argument)
+def _with_new_classes(value: Any, seen: dict[int, tuple[Any, Any]]) -> Any:
+    """Return a table without old structs: the same object, if it can be edited.
+
+    `seen` has the earlier values and their results, by id.
+    """
+    if type(value) in SCALARS:
+        return value
+    if _is_replaced(value):
+        return _replaced[value]
+    if id(value) not in seen:
+        seen[id(value)] = value, value  # it may contain itself
+        seen[id(value)] = value, _edited(value, partial(_with_new_classes, seen=seen))
+    return seen[id(value)][1]
+
+
+def _edited(table: Any, convert: Callable[[Any], Any]) -> Any:
+    kind = type(table)
+    if issubclass(kind, dict):
+        old = [*table, *table.values()]
+        if any(map(is_not, old, new := list(map(convert, old)))):
+            pairs = list(zip(new, new[len(table) :], strict=False))
+            table.clear()
+            table.update(dict(pairs))
+    elif kind in (list, set, tuple, frozenset, UnionType):
+        old = list(get_args(table) if kind is UnionType else table)
+        if any(map(is_not, old, new := list(map(convert, old)))):
+            if kind in (tuple, frozenset, UnionType):
+                return reduce(or_, new) if kind is UnionType else kind(new)
+            kind.__init__(table, new)
+    elif kind is singledispatchmethod:
+        convert(table.dispatcher)
+    elif kind is FunctionType:
+        registry = vars(table).get("registry")  # of `functools.singledispatch`
+        if type(registry) is MappingProxyType:
+            for struct in filter(_is_replaced, list(registry)):
+                table.register(_replaced[struct], registry[struct])
+    elif is_read_by_vars(kind) and not is_library_module(kind.__module__):
+        convert(vars(table))
+    return table
 
 
 def _subclasses(kind: type) -> set[type]:

@@ -122,6 +122,38 @@ def notebook(ipython, tmp_path, monkeypatch):
         yield Notebook(kernel, tmp_path)
 
 
+TABLES = """
+from functools import singledispatch, singledispatchmethod
+class Router:
+    KINDS = {"all": [(Hi, 1)]}
+    def __init__(self): self.routes = {Hi: 1}
+    @singledispatchmethod
+    def handle(self, message): return 0
+    @handle.register
+    def _(self, message: Hi): return 1
+@singledispatch
+def handle(message): return 0
+handle.register(Hi, lambda message: 1)
+router, TABLE, SET, PAIR, UNION = Router(), {Hi: 1, int: 2}, {Hi}, (Hi, int), Hi | int
+"""
+
+
+def test_tables_follow_a_reloaded_message(notebook):
+    notebook.load("two modules")
+    notebook.run(TABLES)
+
+    notebook.edit("n: int = 1", "n: int = 2")
+
+    assert notebook.value("Hi().n") == 2
+    for is_current in (
+        "list(TABLE) == [Hi, int] and SET == {Hi} and PAIR == (Hi, int)",
+        "isinstance(Hi(), UNION)",
+        "Router.KINDS == {'all': [(Hi, 1)]} and router.routes == {Hi: 1}",
+        "handle(Hi()) == router.handle(Hi()) == 1",
+    ):
+        assert notebook.value(is_current), is_current
+
+
 def test_edits_reach_both_backends_and_a_sweep(notebook):
     notebook.load("one module")
     notebook.run("before = Options(fanout=3)")
