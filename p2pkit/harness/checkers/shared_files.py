@@ -8,6 +8,7 @@ from contextlib import contextmanager, suppress
 from functools import cache
 from types import FrameType
 from typing import Any
+from urllib.parse import parse_qsl, urlsplit
 
 from p2pkit.aio.escapes import running
 from p2pkit.core import Protocol
@@ -86,8 +87,26 @@ def _on_event(event: str, args: tuple[Any, ...]) -> None:
     else:
         path, flags = args[0], os.O_RDWR
     if isinstance(path, str | bytes | os.PathLike) and (node := _running_node()):
+        path = os.fsdecode(path)
         with suppress(OSError):  # the working directory is gone
-            _logs[-1].add(node, os.path.abspath(os.fsdecode(path)), flags)
+            if event == "sqlite3.connect" and path.startswith("file:"):
+                _add_database(node, path)
+            else:
+                _logs[-1].add(node, os.path.abspath(path), flags)
+
+
+def _add_database(node: Hashable, uri: str) -> None:
+    """Record that a node opened the database that an SQLite URI names."""
+    from urllib.request import url2pathname  # slow to import
+
+    parts = urlsplit(uri)
+    options = dict(parse_qsl(parts.query))
+    path = os.path.abspath(url2pathname(parts.path))
+    if parts.path != ":memory:" and options.get("mode") != "memory":
+        _logs[-1].add(node, path, os.O_RDWR)
+    elif options.get("cache") == "shared":  # no file shows whether it has changed
+        _logs[-1].add(node, path, os.O_RDONLY)
+        _logs[-1].add(node, path, os.O_WRONLY)
 
 
 def _running_node() -> tuple[Any, ...] | None:

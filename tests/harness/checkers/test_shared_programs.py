@@ -264,3 +264,28 @@ def test_a_search_notices_a_shared_file(tmp_path):
     trial = Trial(Stores, {"write": lambda rng: 1}, [lambda cluster: True])
 
     assert "wrote the file state" in repr(trial.explore(calls=1))
+
+
+@pytest.mark.parametrize(
+    ("uri", "is_shared"),
+    [
+        ("{folder}/a%20b.db?mode=rwc", True),
+        ("file:a%20b.db", True),
+        ("file:a_b.db?mode=memory&cache=shared", True),
+        ("file:a_b.db?mode=memory", False),
+        ("{folder}/{ip}.db?mode=rwc", False),
+    ],
+)
+def test_a_database_is_known_by_its_uri(tmp_path, monkeypatch, uri, is_shared):
+    monkeypatch.chdir(tmp_path)
+
+    def hook(node, value):
+        name = uri.format(folder=tmp_path.as_uri(), ip=node.ctx.me.address[0])
+        with closing(sqlite3.connect(name, uri=True)) as database, database:
+            database.execute("pragma synchronous = off")
+            database.execute("create table if not exists t (x)")
+            database.execute("insert into t values (zeroblob(5000))")
+
+    details = [verdict.detail for verdict in play(hook).undecided]
+
+    assert ["['a_b.db']" in detail for detail in details] == [True] * is_shared
