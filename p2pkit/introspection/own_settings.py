@@ -1,175 +1,132 @@
-"""Gives each node its own copy of the settings that it could change.
+"""Gives every node its own copy of the settings, as they were at the start.
 
-A graph or a latency table grows with the cluster, so that a copy for each node would
-not fit in memory. Nodes share such a setting, read-only where Python allows that, and
-a trial reports a change to it.
+A setting is pickled once, and unpickled for each node. If those copies would be too
+large, all nodes share one. That is read-only where Python allows it, and a digest shows
+whether a node has changed the rest.
 
 An object that the protocol's code also names is not copied, since the code may compare
 the two, as in ``config.strategy is GREEDY``. It is shared like any global.
 """
 
 import copy
+import io
+import pickle
 import sys
 from collections.abc import Callable, Container
-from functools import cache, cached_property
-from itertools import chain
+from contextlib import suppress
+from contextvars import ContextVar
+from functools import cache
+from hashlib import sha256
+from types import MappingProxyType
 from typing import Any
 
-import msgspec
+from msgspec.structs import force_setattr
 
-from p2pkit.introspection.attributes import SCALARS, Form, form_of, unpack
+from p2pkit.introspection.attributes import SCALARS, form_of, unpack
 from p2pkit.introspection.named_values import named_values
 from p2pkit.introspection.read_only import read_only
+from p2pkit.introspection.user_code import is_library_module
 
-SMALL_ITEMS = 1_000
+SMALL_BYTES = 8_000
 """Size up to which a setting is copied for any number of nodes."""
 
-MAX_COPIED_ITEMS = 500_000
-"""Maximum size of all copies of a larger setting: about 30 MB, or 0.1 s of copying."""
+MAX_COPIED_BYTES = 20_000_000
+"""Maximum size of all copies of a larger setting, for the nodes at the start."""
 
-ITEM_BYTES = 64  # the memory of an item, to compare arrays with collections
-VISIT_ITEMS = 5  # the cost of a part that is copied by itself, not in bulk
-MAX_PLANS = 8
+MAX_GROWN_BYTES = 5 * MAX_COPIED_BYTES
+"""The same with the nodes that are added later, which must get copies too."""
 
-_BUILT_IN = dict, list, set
+ASSUMED_NODES = 100
+"""For a driver without a cluster, which is not told how many nodes will come."""
 
-_plans: dict[tuple[type, int], tuple[Any, dict[str, _Parts]]] = {}
-"""By protocol and the id of recent settings: they, and their mutable fields."""
-
-
-def own_settings(protocol: type, config: Any, nodes: int = 1) -> Any:
-    """Return settings for the last of `nodes` nodes; `config` if nothing can change."""
-    fields = _mutable_fields(protocol, config)
-    if not fields:
-        return config
-    own = copy.copy(config)
-    copies: dict[int, Any] = {}  # an object in two settings stays one object
-    for name, parts in fields.items():
-        is_copied = parts.size <= SMALL_ITEMS or parts.size * nodes <= MAX_COPIED_ITEMS
-        value = parts.copy(copies) if is_copied else parts.shared
-        msgspec.structs.force_setattr(own, name, value)
-    return own
+_kept = ContextVar[list[Any]]("kept")  # of the snapshot that is being loaded
 
 
-def large_settings(protocol: type, config: Any) -> dict[str, Any]:
-    """Return the mutable settings that nodes may have to share."""
-    fields = _mutable_fields(protocol, config).items()
-    return {name: parts.value for name, parts in fields if parts.size > SMALL_ITEMS}
+class OwnSettings:
+    """The settings of the nodes of one class, of which `nodes` start.
+
+    `config` has the settings that they share, and the originals of the others.
+    `max_nodes` has the number of copies that fit, for each large copied setting.
+    """
+
+    def __init__(self, protocol: type, config: Any, nodes: int = ASSUMED_NODES) -> None:
+        self.config = config
+        self._original = config  # so that its id, which drivers look up, stays its own
+        self.max_nodes: dict[str, int] = {}
+        self._flat: dict[str, Any] = {}
+        self._nested: _Snapshot | None = None
+        self._watched: dict[str, tuple[Any, bytes]] = {}  # with its digest
+        names = getattr(config, "__struct_fields__", ())
+        if mutable := [x for x in names if not is_constant(getattr(config, x))]:
+            self.config = copy.copy(config)
+            self._named = cache(lambda: named_values(protocol, type(config)))
+            self._sort(mutable, max(SMALL_BYTES, MAX_COPIED_BYTES // max(1, nodes)))
+
+    def for_node(self) -> Any:
+        """Return the settings of a node that starts or restarts."""
+        if not self._flat and self._nested is None:
+            return self.config
+        own = copy.copy(self.config)
+        for name, value in self._flat.items():
+            force_setattr(own, name, copy.copy(value))
+        for name, value in self._nested.load().items() if self._nested else ():
+            force_setattr(own, name, value)
+        return own
+
+    def take_changes(self) -> list[str]:
+        """Return the shared settings that have changed since the last call."""
+        before = self._watched.copy()
+        for name, (value, _) in before.items():
+            self._watch(name, value)
+        return [name for name in before if before[name][1] != self._watched[name][1]]
+
+    def _sort(self, names: list[str], max_bytes: int) -> None:
+        nested = {}  # pickled together: an object in two settings stays one object
+        for name in names:
+            value = getattr(self.config, name)
+            try:
+                flat_bytes = _flat_bytes(value)
+                snapshot = None if flat_bytes else _Snapshot(value, self._named)
+                initial = snapshot.load() if snapshot else copy.copy(value)
+            except Exception:  # noqa: BLE001  # Python cannot copy it, so nodes share it
+                self._watch(name, value)
+                continue
+            size = len(snapshot.data) if snapshot else flat_bytes
+            if size > max_bytes:
+                writable: list[Any] = []
+                force_setattr(self.config, name, read_only(initial, {}, writable))
+                self._watch(name, writable)
+                continue
+            if size > SMALL_BYTES:
+                self.max_nodes[name] = MAX_GROWN_BYTES // size
+            if snapshot:
+                nested[name] = value
+            else:
+                self._flat[name] = initial
+        if nested:
+            self._nested = _Snapshot(nested, self._named)
+
+    def _watch(self, name: str, value: Any) -> None:
+        try:
+            digest = sha256(_Content(value, self._named).data).digest()
+        except Exception:  # noqa: BLE001  # Python cannot read it either
+            digest = b""
+        self._watched[name] = value, digest
 
 
 def is_constant(value: Any) -> bool:
     """Return whether a value holds no data that can change."""
-    return type(value) in SCALARS or not _Parts(value).is_mutable
-
-
-def _mutable_fields(protocol: type, config: Any) -> dict[str, _Parts]:
-    key = protocol, id(config)
-    if key in _plans:
-        return _plans[key][1]
-    named = cache(lambda: named_values(protocol, type(config)))
-    names = getattr(config, "__struct_fields__", ())
-    fields = {name: _Parts(getattr(config, name), named) for name in names}
-    mutable = {name: parts for name, parts in fields.items() if parts.is_mutable}
-    if len(_plans) >= MAX_PLANS:
-        _plans.clear()
-    _plans[key] = config, mutable
-    return mutable
-
-
-class _Parts:
-    """Sorts the parts of a value, so that a copy visits as few as possible.
-
-    `named` returns the ids of the objects that must stay themselves.
-    """
-
-    def __init__(self, value: Any, named: Callable[[], Container[int]] = set) -> None:
-        self.value = value
-        self.size = 0  # of a copy, in items; not exact beyond MAX_COPIED_ITEMS
-        self._named = named
-        self._seen: dict[int, Any] = {}  # holds the values, so no id is reused
-        self._kept: dict[int, Any] = {}  # what all copies share, by the original's id
-        self._flat: dict[int, Any] = {}  # parts that hold only constants, likewise
-        try:
-            self.is_mutable = not self._is_constant(value)
-            if self.is_mutable and self.size <= MAX_COPIED_ITEMS:
-                self._require_copyable()
-        except Exception:  # noqa: BLE001  # Python cannot copy it, so nodes share it
-            self.is_mutable = True
-            self.size = MAX_COPIED_ITEMS + 1
-            self.shared = value
-
-    @cached_property
-    def shared(self) -> Any:
-        """The value for the nodes that get no copy."""
-        return read_only(self.value, {})
-
-    def copy(self, copies: dict[int, Any]) -> Any:
-        """Return a copy of the value; `copies` has those of parts, by their ids."""
-        if id(self.value) not in self._flat:
-            copies.update(self._kept)
-        for key in self._flat.keys() - copies.keys():
-            copies[key] = copy.copy(self._flat[key])
-        return copy.deepcopy(self.value, copies)
-
-    def _require_copyable(self) -> None:
-        if type(self.value) not in _BUILT_IN or id(self.value) not in self._flat:
-            self.copy({})
-
-    def _is_constant(self, value: Any) -> bool:
-        """Return whether nodes can share a value: it is immutable, or is not data."""
-        if type(value) in SCALARS:
-            return True
-        if id(value) not in self._seen and self.size <= MAX_COPIED_ITEMS:
-            self._seen[id(value)] = value
-            if self._examine(value):
-                self._kept[id(value)] = value
-        return id(value) in self._kept
-
-    def _must_stay_itself(self, value: Any) -> bool:
-        module = type(value).__module__
-        if module == "unittest.mock":  # its test reads the calls from the original
-            return True
-        is_ours = module.startswith("p2pkit.")  # spares the search
-        return not is_ours and id(value) in self._named()
-
-    def _examine(self, value: Any) -> bool:
-        kind = type(value)
-        form = form_of(kind)
-        if form == "array" or kind is bytearray:
-            self.size += getattr(value, "nbytes", sys.getsizeof(value)) // ITEM_BYTES
-            return kind is memoryview
-        if form in ("scalar", "text", "machinery", "opaque", "queue") or kind is object:
-            return True
-        if form in ("object", "record") and self._must_stay_itself(value):
-            return True
-        if kind in _BUILT_IN and len(value) > MAX_COPIED_ITEMS:
-            self.size += len(value)
+    parts = [value]
+    seen = set()
+    for part in parts:
+        if type(part) in SCALARS or id(part) in seen or not _is_data(part):
+            continue
+        if not _is_frozen(type(part)):
             return False
-        form, content = (form, value) if kind in _BUILT_IN else unpack(value)
-        if form == "opaque":
-            return True
-        items = len(content)
-        content = _members(kind, form, content)
-        are_constant = SCALARS.issuperset(map(type, content))
-        are_constant = are_constant or False not in set(map(self._is_constant, content))
-        if are_constant and _is_frozen(kind):
-            return True
-        is_plain = form == "object" and not hasattr(kind, "__deepcopy__")
-        if are_constant and (kind in _BUILT_IN or is_plain):
-            self._flat[id(value)] = value
-            self.size += VISIT_ITEMS + items
-        else:  # `deepcopy` visits each item
-            self.size += VISIT_ITEMS * (1 + items)
-        return False
-
-
-def _members(kind: type, form: Form, content: Any) -> Any:
-    """Return the items of a collection, with its keys, or the values of fields."""
-    if kind is dict:
-        return [*content, *content.values()]
-    if form == "mapping":
-        return list(chain.from_iterable(content))
-    return content.values() if isinstance(content, dict) else content
+        seen.add(id(part))
+        content = unpack(part)[1] or ()
+        parts += content.values() if isinstance(content, dict) else content
+    return True
 
 
 def _is_frozen(kind: type) -> bool:
@@ -177,4 +134,100 @@ def _is_frozen(kind: type) -> bool:
     options = options or getattr(kind, "__dataclass_params__", None)
     if options is not None:
         return bool(options.frozen)
-    return issubclass(kind, tuple | frozenset | type(vars(object)))
+    return issubclass(kind, tuple | frozenset | MappingProxyType)
+
+
+def _is_data(value: Any) -> bool:
+    """Return False for what needs no copy, or has none: code, a stream, a sentinel."""
+    kind = type(value)
+    form = form_of(kind)
+    if (
+        form == "opaque"
+        and kind.__module__.split(".")[0] not in sys.stdlib_module_names
+    ):
+        with suppress(Exception):
+            return bool(value.__reduce_ex__(5))  # as the blocks of a pandas table
+    if form in ("scalar", "text", "machinery", "opaque", "queue"):
+        return kind is bytearray
+    is_mock = kind.__module__ == "unittest.mock"  # its test reads the original's calls
+    is_mapped_file = kind.__name__ == "memmap"
+    return not (kind in (object, memoryview) or is_mock or is_mapped_file)
+
+
+def _flat_bytes(value: Any) -> int:
+    """Return the size of a shallow copy if that is a whole one, and otherwise 0."""
+    if type(value) in (dict, list, set):
+        items = (*value, *value.values()) if type(value) is dict else tuple(value)
+        is_flat = SCALARS.issuperset(map(type, items)) or is_constant(items)
+        return 8 * max(1, len(value)) if is_flat else 0
+    is_array = type(value).__name__ == "ndarray" and not value.dtype.hasobject
+    return value.nbytes if is_array else 0
+
+
+def _kept_object(index: int) -> Any:
+    return _kept.get()[index]
+
+
+class _Snapshot(pickle.Pickler):
+    """A value's data at one moment; `named` returns the ids of what stays itself."""
+
+    def __init__(self, value: Any, named: Callable[[], Container[int]]) -> None:
+        with io.BytesIO() as file:
+            super().__init__(file, protocol=5)
+            self._named = named
+            self._kept: list[Any] = []
+            self.dump(value)
+            self.data = file.getvalue()
+        self.clear_memo()
+
+    def load(self) -> Any:
+        """Return a new copy."""
+        with _kept.set(self._kept):
+            return pickle.loads(self.data)
+
+    def reducer_override(self, value: Any) -> Any:
+        if value is _kept_object or not self._stays_itself(value):
+            return NotImplemented
+        self._kept.append(value)
+        return _kept_object, (len(self._kept) - 1,)
+
+    def _stays_itself(self, value: Any) -> bool:
+        kind = type(value)
+        if is_constant(value):
+            return True
+        is_ours = kind.__module__.startswith("p2pkit.")  # spares the search
+        if is_ours or form_of(kind) not in ("object", "record"):
+            return False
+        if id(value) in self._named():
+            return True
+        may_refuse = hasattr(kind, "__deepcopy__")  # by returning itself
+        is_users = may_refuse and not is_library_module(kind.__module__)
+        return is_users and copy.deepcopy(value) is value
+
+
+class _Content(_Snapshot):
+    """A pickle that is only compared, so it omits the caches that reading fills."""
+
+    def reducer_override(self, value: Any) -> Any:
+        if value is object:
+            return NotImplemented
+        kind = type(value)
+        form = form_of(kind)
+        content: Any
+        if not _is_data(value):
+            content = repr(value) if form in ("scalar", "text") else None
+        elif kind.__module__.startswith("pandas") and hasattr(value, "axes"):
+            content = [part.to_numpy() for part in (value, *value.axes)]
+        elif form in ("array", "opaque") or _defines_its_pickle(kind):
+            return NotImplemented
+        else:
+            form, content = unpack(value)
+            if form == "object" and is_library_module(kind.__module__):
+                # Without flags such as SciPy's ``_has_sorted_indices``
+                content = [x for x in content.items() if type(x[1]) is not bool]
+        return object, (), [content]
+
+
+def _defines_its_pickle(kind: type) -> bool:
+    hooks = "__reduce__", "__getstate__"
+    return any(getattr(kind, hook) is not getattr(object, hook) for hook in hooks)

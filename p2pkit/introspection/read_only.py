@@ -1,6 +1,7 @@
 """Read-only versions of a setting that is too large to copy for each node."""
 
 import copy
+from functools import partial
 from typing import Any, NoReturn
 
 from p2pkit.introspection.attributes import SCALARS, form_of
@@ -56,24 +57,26 @@ class ReadOnlySet(_ReadOnly, set[Any]):
         return repr(set(self))
 
 
-def read_only(value: Any, done: dict[int, Any]) -> Any:
+def read_only(value: Any, done: dict[int, Any], writable: list[Any]) -> Any:
     """Return a value whose built-in collections, arrays and graphs refuse changes.
 
-    Other objects stay as they are. `done` has earlier results by the original's id.
+    Other objects stay as they are, and are added to `writable`. `done` has earlier
+    results by the original's id.
     """
     kind = type(value)
     if kind in SCALARS:
         return value
     if id(value) in done:
         return done[id(value)]
+    convert = partial(read_only, done=done, writable=writable)
     if kind is dict:
         table = done[id(value)] = ReadOnlyDict(value)
         if not SCALARS.issuperset(map(type, value.values())):
-            dict.update(table, {key: read_only(x, done) for key, x in value.items()})
+            dict.update(table, {key: convert(x) for key, x in value.items()})
     elif kind is list:
         items = done[id(value)] = ReadOnlyList()
         is_flat = SCALARS.issuperset(map(type, value))
-        list.extend(items, value if is_flat else [read_only(x, done) for x in value])
+        list.extend(items, value if is_flat else map(convert, value))
     elif kind is set:
         done[id(value)] = ReadOnlySet(value)
     elif form_of(kind) == "array" and hasattr(value, "setflags"):
@@ -82,5 +85,7 @@ def read_only(value: Any, done: dict[int, Any]) -> Any:
     elif kind.__module__.startswith("networkx.classes.") and hasattr(kind, "add_edge"):
         graph = done[id(value)] = copy.copy(value)
         for name in sorted(_GRAPH_TABLES & vars(value).keys()):  # this resets its views
-            setattr(graph, name, read_only(vars(value)[name], done))
+            setattr(graph, name, convert(vars(value)[name]))
+    else:
+        writable.append(value)
     return done.get(id(value), value)

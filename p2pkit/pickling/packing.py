@@ -16,6 +16,7 @@ class Packer:
 
     def __init__(self, *, for_workers: bool = False) -> None:
         self._receivers = Receivers(are_workers=for_workers)
+        self.unseeded: list[Any] = []  # the random generators without a seed, so far
 
     def pack(self, value: Any, *, first: bool = False) -> bytes:
         """Return a pickle of `value` for `unpack`.
@@ -39,6 +40,7 @@ class Packer:
             if reason := failures.explain(pickler, value, receivers.rebuilds):
                 raise pickle.PicklingError(reason) from error
             raise
+        self.unseeded += pickler.unseeded
         receivers.sent |= pickler.classes | pickler.fallback_classes
         if first and not receivers.is_set_up:
             receivers.is_set_up = True

@@ -160,6 +160,7 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
         self.variables: set[tuple[str, str]] = set()  # of the user's modules
         self.patches: list[patches.Patch] = []
         self.left_out: set[int] = set()  # ids of the values that `NotCopied` replaces
+        self.unseeded: list[Any] = []  # the random generators without a seed
         self.in_optional_part = False
 
     def pack(self, value: Any) -> bytes:
@@ -179,6 +180,7 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
             copied = list(self._generators)
             unseeded = random_state.without_seed(copied, self.uses.copies)
             self.dump(functools.partial(random_state.receive, copied, unseeded))
+            self.unseeded = unseeded
         if self.uses.names & IMPORTS and not is_reply:
             loaded = filter(is_user_module, list(sys.modules))
             self.dump(functools.partial(modules.refuse_files, list(loaded)))

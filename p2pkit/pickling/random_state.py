@@ -1,8 +1,8 @@
 """Random generators among the user's variables, of which each process gets a copy.
 
 A generator that the user has seeded draws the same numbers in every host, so nodes can
-derive a common schedule from it. Any other draws its own. A generator does not record
-how it was seeded, so that is read from the source.
+derive a common schedule from it. Any other draws its own, in every host and cluster.
+A generator does not record how it was seeded, so that is read from the source.
 """
 
 import ast
@@ -119,9 +119,13 @@ def vary(host: int, restarts: int) -> None:
 
     The new states follow from the copied ones, which the first host keeps.
     """
-    if host == restarts == 0:
-        return
-    for generator in _unseeded:
+    if host or restarts:
+        reseed(_unseeded, host, restarts)
+
+
+def reseed(generators: list[Any], host: int, restarts: int) -> None:
+    """Give generators new states, which follow from theirs and from two numbers."""
+    for generator in generators:
         if isinstance(generator, random.Random):
             seed = f"{generator.getrandbits(128)}/{host}/{restarts}"
             random.Random.seed(generator, seed)

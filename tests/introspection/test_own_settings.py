@@ -3,20 +3,24 @@
 import copy
 import pickle
 import threading
+from collections import Counter
 from dataclasses import dataclass
-from functools import reduce
+from datetime import date
+from functools import cached_property, reduce
 from types import MappingProxyType
 from typing import Any
 from unittest.mock import MagicMock, Mock
 
 import networkx as nx
 import numpy as np
+import pandas as pd
 import pytest
 
 from p2pkit import Cluster
-from p2pkit.core import Settings
+from p2pkit.core import ClusterError, Settings
 from p2pkit.harness import Register, Trial, linearizable
-from p2pkit.introspection.own_settings import own_settings
+from p2pkit.introspection.own_settings import MAX_COPIED_BYTES, SMALL_BYTES, OwnSettings
+from p2pkit.sim import Simulation
 from tests.harness.registers import Local
 
 
@@ -27,6 +31,7 @@ class Config(Settings, frozen=True):
 
 class Store(Local):
     Config = Config
+    topology = None  # so that nodes can be added
 
     def write(self, value):
         self.config.initial["x"][0] = value
@@ -36,6 +41,10 @@ class Store(Local):
 
     def extra_id(self):
         return id(self.config.extra)
+
+
+def own_settings(protocol, config, nodes=1):
+    return OwnSettings(protocol, config, nodes).for_node()
 
 
 class Box:
@@ -79,36 +88,198 @@ def test_a_copy_keeps_callbacks_locks_sentinels_and_mocks():
     assert list(map(id, box.items)) == list(map(id, kept))
 
 
+def copies_among(cluster):
+    return len({node.extra_id() for node in cluster})
+
+
 @pytest.mark.parametrize(
-    "extra", [nx.path_graph(1000), [[0.1] * 300 for _ in range(300)]]
+    ("size_bytes", "nodes", "copies"),
+    [
+        (MAX_COPIED_BYTES // 4, 4, 4),
+        (MAX_COPIED_BYTES // 4 + 1, 4, 1),
+        (SMALL_BYTES, 3000, 3000),
+        (SMALL_BYTES + 1, 3000, 1),
+    ],
 )
-def test_a_large_setting_is_copied_only_for_a_few_nodes(extra):
-    with Cluster(Store, 300, 1, carrier="virtual", extra=extra) as cluster:
-        assert 1 < len({node.extra_id() for node in cluster}) < 30
+def test_all_nodes_get_a_copy_or_none_does(size_bytes, nodes, copies):
+    settings = OwnSettings(Store, Config(extra=np.zeros(size_bytes, "u1")), nodes)
+    own = [settings.for_node().extra for _ in range(nodes)]
+
+    assert len(set(map(id, own))) == copies
+    assert {array.flags.writeable for array in own} == {copies > 1}
 
 
-def test_a_trial_reports_a_change_to_a_setting_that_is_too_large_to_copy():
-    class Large(Store):
-        def write(self, value):
-            self.config.extra.items[7] += 1
+@pytest.fixture
+def small_budget(monkeypatch):
+    """Make 10 kB too large to copy for three nodes."""
+    monkeypatch.setattr(f"{OwnSettings.__module__}.MAX_COPIED_BYTES", 25_000)
+    monkeypatch.setattr(f"{OwnSettings.__module__}.MAX_GROWN_BYTES", 45_000)
 
-    calls = {"write": lambda rng: 1}
-    trial = Trial(Large, calls, [lambda cluster: True], extra=Box(*[0] * 500_001))
-    [verdict] = trial.play(0).undecided
+
+@pytest.mark.parametrize("extra", [nx.path_graph(1000), [[0.1] * 40 for _ in "x" * 40]])
+def test_restarted_and_added_nodes_share_what_the_first_share(small_budget, extra):
+    with Cluster(Store, 3, carrier="virtual", extra=extra) as cluster:
+        cluster.restart(0)
+        cluster.add(5)
+
+        assert copies_among(cluster) == 1
+
+
+def test_a_cluster_does_not_grow_beyond_the_copies_that_fit(small_budget):
+    with Cluster(Store, 2, carrier="virtual", extra=[0] * 1250) as cluster:
+        cluster.add(2)
+        with pytest.raises(ClusterError, match="setting extra, and only 4 copies fit"):
+            cluster.add(1)
+
+        assert copies_among(cluster) == len(cluster) == 4
+
+
+@pytest.mark.parametrize("carrier", ["virtual", "real"])
+def test_later_nodes_get_the_settings_of_the_start(carrier):
+    initial = {"x": [0]}
+    with Cluster(Store, 2, 1, carrier=carrier, initial=initial) as cluster:
+        initial["x"][0] = 1
+        cluster[0].write(2)
+        cluster.restart(0)
+        cluster.add(1)
+
+        assert [node.read() for node in cluster] == [0, 0, 0]
+
+
+def test_the_nodes_of_a_bare_driver_have_their_own_settings():
+    simulation = Simulation(seed=1)
+    config = Config(initial={"x": [0]})
+    nodes = [
+        simulation.add(name, Store, ("127.0.0.1", 0), config=config) for name in "ab"
+    ]
+    nodes[0].protocol.write(1)
+
+    assert [node.protocol.read() for node in nodes] == [1, 0]
+    assert config.initial == {"x": [0]}
+
+
+def test_a_table_of_large_files_is_copied_without_the_files():
+    files = {"film": bytes(MAX_COPIED_BYTES)}
+    own = own_settings(Store, Config(extra=files), 100).extra
+    own["song"] = b""
+
+    assert own["film"] is files["film"]
+    assert "song" not in files
+
+
+def test_each_node_has_its_own_pandas_table():
+    settings = OwnSettings(Store, Config(extra=pd.DataFrame({"a": [1, 2]})), 2)
+    table = settings.for_node().extra
+    table.loc[0, "a"] = 7
+
+    assert list(settings.for_node().extra.a) == [1, 2]
+
+
+def test_a_class_can_refuse_to_be_copied():
+    class Collector(Box):
+        def __deepcopy__(self, memo):
+            return self
+
+    collector = Collector()
+
+    assert own_settings(Store, Config(extra=[collector])).extra[0] is collector
+
+
+def set_last_date(box):
+    box.items[0] = date.max
+
+
+class Table(Box):
+    @cached_property
+    def total(self):
+        return sum(self.items)
+
+
+@pytest.mark.parametrize(
+    ("make", "read", "change"),
+    [
+        (lambda: Counter(range(5000)), lambda x: x[-1], lambda x: x.update([1])),
+        (lambda: Table(*range(5000)), lambda x: x.total, lambda x: x.items.pop()),
+        (lambda: Box(date.min, *range(5000)), vars, set_last_date),
+        (lambda: Box({"a": []}.values()), vars, lambda x: x.items.append(1)),
+        (lambda: ([*range(5000)],), lambda x: x[0][1], lambda x: x[0].reverse()),
+        (
+            lambda: Box(nx.path_graph(1000)),
+            lambda x: (x.items[0].edges, nx.shortest_path(x.items[0], 0, 9)),
+            lambda x: x.items[0].add_edge(0, 9),
+        ),
+        (
+            lambda: pd.DataFrame(np.ones((50, 50))),
+            lambda x: (x[1].sum(), x.loc[2, 3], x.values, x.describe()),
+            lambda x: x.iat.__setitem__((1, 1), 2.0),
+        ),
+    ],
+)
+def test_closing_names_a_shared_setting_that_was_changed(
+    small_budget, make, read, change
+):
+    class User(Store):
+        def use(self, is_change):
+            (change if is_change else read)(self.config.extra)
+
+    with Cluster(User, 3, carrier="virtual", extra=make()) as cluster:
+        cluster[0].use(False)
+    cluster = Cluster(User, 3, carrier="virtual", extra=make())
+    cluster[0].use(True)
+
+    with pytest.raises(ClusterError, match="changed the setting extra"):
+        cluster.close()
+    cluster.close()
+
+
+class Counting(Store):
+    def write(self, value):
+        self.config.extra.items[0] += value
+
+
+@pytest.mark.sockets
+def test_hosts_decide_by_the_size_of_the_whole_cluster():
+    extra = Box(0, bytes(MAX_COPIED_BYTES // 3))
+    cluster = Cluster(Counting, 4, processes=2, extra=extra)
+    cluster[1].write(1)
+
+    with pytest.raises(ClusterError, match="changed the setting extra"):
+        cluster.close()
+
+
+def test_a_trial_and_a_search_report_a_change_to_a_shared_setting(small_budget):
+    def trial(**options):
+        extra = Box(*range(5000))
+        calls = {"write": lambda rng: 1}
+        return Trial(Counting, calls, [lambda cluster: True], extra=extra, **options)
+
+    [verdict] = trial().play(0).undecided
+    search = trial().explore(calls=1, timers=0)
 
     assert "config.extra changed" in verdict.detail
+    assert search.outcome == "inconclusive"
+    assert "config.extra changed" in str(search)
+    assert trial(accept_shared=["config.extra"]).play(0).holds
 
 
 @pytest.mark.parametrize(
     "extra",
     [
-        reduce(lambda parent, _: Box(parent), range(2000), None),
         MappingProxyType({"a": [1]}),
         {"a": 1}.keys(),
     ],
 )
 def test_a_setting_that_python_cannot_copy_is_passed_as_it_is(extra):
     assert own_settings(Store, Config(extra=extra)).extra is extra
+
+
+def test_a_long_chain_of_objects_reaches_the_node():
+    chain = reduce(lambda parent, _: Box(parent), range(2000), None)
+    link = own_settings(Store, Config(extra=chain)).extra
+    for _ in range(2000):
+        [link] = link.items
+
+    assert link is None
 
 
 def test_an_array_is_copied_for_a_few_nodes_and_read_only_for_many():
@@ -118,7 +289,7 @@ def test_an_array_is_copied_for_a_few_nodes_and_read_only_for_many():
 
     assert config.extra[0] == 0
     assert config.extra.flags.writeable
-    assert np.shares_memory(large, config.extra)
+    assert not np.shares_memory(large, config.extra)
     with pytest.raises(ValueError, match="read-only"):
         large[0] = 1
 
@@ -134,8 +305,8 @@ def test_an_array_is_copied_for_a_few_nodes_and_read_only_for_many():
     ],
 )
 def test_a_large_collection_is_read_only_for_many_nodes_but_its_copy_is_not(change):
-    config = Config(extra={"row": [0] * 2000, "members": {1}})
-    shared = own_settings(Store, config, 1000).extra
+    config = Config(extra={"row": [0] * 5000, "members": {1}})
+    shared = own_settings(Store, config, 10_000).extra
 
     with pytest.raises(TypeError, match="read-only, since its setting is too large"):
         change(shared)
@@ -143,15 +314,15 @@ def test_a_large_collection_is_read_only_for_many_nodes_but_its_copy_is_not(chan
         assert type(copied) is dict
         change(copied)
         assert copied != shared
-    assert shared == config.extra == {"row": [0] * 2000, "members": {1}}
+    assert shared == config.extra == {"row": [0] * 5000, "members": {1}}
     assert repr(shared) == repr(config.extra)
 
 
 @pytest.mark.parametrize("kind", [nx.Graph, nx.DiGraph, nx.MultiGraph])
 def test_a_large_graph_is_read_only_for_many_nodes_but_its_copy_is_not(kind):
-    graph = nx.cycle_graph(300, kind)
+    graph = nx.cycle_graph(600, kind)
     assert len(graph.nodes) == len(graph.edges) == len(graph.adj)  # caches its views
-    shared = own_settings(Store, Config(extra=graph), 1000).extra
+    shared = own_settings(Store, Config(extra=graph), 10_000).extra
 
     with pytest.raises(TypeError, match="read-only"):
         shared.remove_edge(0, 1)
@@ -159,7 +330,7 @@ def test_a_large_graph_is_read_only_for_many_nodes_but_its_copy_is_not(kind):
         shared.nodes[0]["is_down"] = True
     for copied in shared.copy(), copy.deepcopy(shared):
         copied.remove_node(1)
-        assert len(copied.edges) == 298
+        assert len(copied.edges) == 598
     assert nx.shortest_path(shared, 0, 2) == [0, 1, 2]
     assert nx.utils.graphs_equal(shared, graph)
 

@@ -320,6 +320,18 @@ def test_only_a_seed_makes_hosts_draw_the_same_numbers(load, seed, nested, disti
     assert drawn[0][3] == random.Random(3).random()
 
 
+@pytest.mark.parametrize(("seed", "distinct"), [("", 2), ("1", 1)])
+def test_only_a_seed_makes_clusters_draw_the_same_numbers(load, seed, distinct):
+    mine = load(DRAWS.format(seed=seed, nested="random.Random(seed[0])"))
+    drawn = []
+    for _ in range(2):
+        with Cluster(mine.Peer, 1, processes=1, seed=1) as cluster:
+            drawn.append(cluster[0].answer())
+
+    counts = [len(set(column)) for column in zip(*drawn, strict=True)]
+    assert counts == [distinct, distinct, 1, 1]
+
+
 LAYERS = """
 from scapy.fields import ByteField
 from scapy.layers.inet import UDP

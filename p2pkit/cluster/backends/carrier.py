@@ -37,6 +37,7 @@ class HostConfig(NamedTuple):
     link: Link | None
     network_model: NetworkModel | None = None
     peer_sampling: CyclonConfig | None = None
+    nodes: int = 1  # at the start, on all hosts together
 
     def node_class(self) -> type[Any]:
         """Return the class that hosts run: the protocol, over peer sampling if set."""
@@ -44,10 +45,11 @@ class HostConfig(NamedTuple):
 
 
 class NodeKind(NamedTuple):
-    """The protocol class that a node runs, and its settings."""
+    """The protocol class that a node runs, its settings, and how many nodes start."""
 
     protocol_class: type[Any]
     config: Any
+    nodes: int = 1
 
 
 class NodeCrashed(ClusterError):
@@ -82,6 +84,10 @@ class HostRunner(Protocol):
     @property
     def lock(self) -> AbstractContextManager[object]:
         """The lock that serializes changes to nodes across threads."""
+
+    @property
+    def can_restart(self) -> bool:
+        """Whether a dead node can start again."""
 
     def open(self, on_record: Callable[[Record], None], on_news: OnUpdate) -> None:
         """Start the hosts and wait until all are ready."""

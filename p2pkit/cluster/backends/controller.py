@@ -151,6 +151,11 @@ class Controller:
         elif self._thread.is_alive() and threading.current_thread() is not self._thread:
             self._thread.join()
 
+    @property
+    def is_closing(self) -> bool:
+        """Whether it takes no more commands, as after the supervisor has ended."""
+        return self._closing
+
     def _pack(self, args: tuple[Any, ...]) -> bytes:
         try:
             return self.packer.pack(args)

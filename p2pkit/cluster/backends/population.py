@@ -49,6 +49,7 @@ from p2pkit.core.iterators import collect
 from p2pkit.core.state import details_of, state_of
 from p2pkit.faults import Link, NetworkModel, Plan, Rule
 from p2pkit.faults.nat import Home, Internet
+from p2pkit.introspection.own_settings import OwnSettings
 from p2pkit.observe.snapshot import total
 from p2pkit.pickling.modules import library_advice
 
@@ -73,6 +74,7 @@ class Population:
     `plan` is the driver's fault plan, which commands modify. `at_once` limits the
     concurrent operations of a batch. `sampler_class` is the driver's tap while nodes
     are watched. `copy` copies arguments and results if no process boundary does.
+    `nodes` is the number that start, on all hosts together.
     """
 
     telemetry: Telemetry | None = None
@@ -87,13 +89,16 @@ class Population:
         at_once: int = MAX_CONCURRENT,
         sampler_class: type[Sampler] = LossSampler,
         copy: Callable[[Any], Any] = lambda value: value,
+        nodes: int = 1,
     ) -> None:
         self._copy = copy
         self.driver = driver
         self.plan = plan
         self.max_concurrent = at_once
         self.sampler_class = sampler_class
-        self.kinds = {HONEST_KIND: NodeKind(protocol_class, config)}
+        self.kinds: dict[int, NodeKind] = {}
+        self._settings: dict[int, OwnSettings] = {}  # by kind
+        self.do_register(HONEST_KIND, NodeKind(protocol_class, config, nodes))
         self.proxies: dict[str, type[Any]] = {}  # by name, in place of a node's class
         self.nodes: dict[str, Node] = {}
         self._earlier: dict[str, Counters] = {}  # up to each node's latest restart
@@ -338,6 +343,21 @@ class Population:
         """Return how many events each node has emitted since it last started."""
         return {name: node.counters.events for name, node in self.nodes.items()}
 
+    def do_require_room(self, nodes: int) -> None:
+        """Raise `ClusterError` if so many honest nodes' settings would fill memory."""
+        for name, max_nodes in self._settings[HONEST_KIND].max_nodes.items():
+            if nodes > max_nodes:
+                reason = (
+                    f"cannot grow to {nodes:,} nodes: each has its own copy of the "
+                    f"setting {name}, and only {max_nodes:,} copies fit. Start the "
+                    "cluster with more nodes, so that they share a read-only one"
+                )
+                raise ClusterError(reason)
+
+    def do_changed_settings(self) -> list[str]:
+        """Return the shared settings that nodes have changed since the last call."""
+        return [name for own in self._settings.values() for name in own.take_changes()]
+
     def do_flush(self) -> None:
         """Do nothing: a host sends its pending reports before any reply."""
 
@@ -361,9 +381,9 @@ class Population:
 
         self.plan.route(Internet(homes, public))
         if layer is not None:
-            protocol_class, config = self.kinds[HONEST_KIND]
-            wrapped = traversing(protocol_class, layer)
-            self.kinds[HONEST_KIND] = NodeKind(wrapped, config)
+            kind = self.kinds[HONEST_KIND]
+            wrapped = traversing(kind.protocol_class, layer)
+            self.kinds[HONEST_KIND] = kind._replace(protocol_class=wrapped)
 
     def _add(
         self,
@@ -386,9 +406,10 @@ class Population:
                 name,
                 self.proxies.get(name, kind.protocol_class),
                 listen,
-                config=kind.config,
+                config=self._settings[number].for_node(),
                 saved=saved,
                 _identity=identity,
+                _is_own=True,
             )
         except P2PError as error:
             if restarts and not isinstance(error, TransportError):  # not its socket
@@ -561,6 +582,7 @@ class Population:
     def do_register(self, number: int, kind: NodeKind) -> None:
         """Register another protocol class and its settings under `number`."""
         self.kinds[number] = kind
+        self._settings[number] = OwnSettings(*kind)
 
     def do_confine(self, addresses: list[Address]) -> None:
         """Restrict all further traffic of these nodes to the given addresses."""

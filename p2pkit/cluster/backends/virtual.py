@@ -95,6 +95,7 @@ class VirtualCarrier:
     on_losses: Callable[[Any], object]  # never called: it drops no records
     on_lost_answer: Callable[[bytes, Record], None]
     is_paced = False  # whether its owner keeps it in step with the wall clock
+    can_restart = True
     has_only_recorders = False  # whether no watcher shows frames as they come
 
     def __init__(self, task: HostConfig) -> None:
@@ -149,10 +150,14 @@ class VirtualCarrier:
         self.simulation = Simulation(seed=task.seed, faults=plan, on_record=saw)
         self.simulation._on_lost_answer = self.on_lost_answer
         self.simulation.between_batches = self.lock.yield_to_waiters
-        kind = task.node_class()
-        config = task.config
         self._population = Population(
-            self.simulation, kind, config, plan, MAX_CONCURRENT, ArrivalSampler, copied
+            self.simulation,
+            task.node_class(),
+            task.config,
+            plan,
+            sampler_class=ArrivalSampler,
+            copy=copied,
+            nodes=task.nodes,
         )
 
     def begin(self, host: int, command: str, *args: Any) -> Future[Any]:

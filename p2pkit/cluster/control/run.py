@@ -57,6 +57,7 @@ from p2pkit.core import (
 from p2pkit.core.complete_graph import Members, Others, as_others
 from p2pkit.core.driver import DropWarnings, LazyRng
 from p2pkit.faults import Rule
+from p2pkit.introspection.own_settings import is_constant
 from p2pkit.observe import NodeSnapshot, Snapshot, Trace, blocks
 from p2pkit.observe.calls import History
 from p2pkit.observe.snapshot import total
@@ -72,6 +73,9 @@ __all__ = ["ClusterRun", "NodeCrashed", "UnknownVerb"]
 
 BOOTSTRAP_PEERS = 3
 """Number of peers that a new node joins through: if one fails, two are left."""
+
+SETTINGS_TIMEOUT_S = 10.0
+"""Timeout for hosts to compare their shared settings; 100 MB take under a second."""
 
 
 class _Routers(Protocol):
@@ -123,7 +127,7 @@ class ClusterRun:
         self.on_host_restart: list[Callable[[int], object]] = []  # called with the host
         self.on_move: list[Callable[[], object]] = []  # a node has another address
         self.on_state_change: list[Callable[[NodeRecord], object]] = []
-        self.kinds = [NodeKind(task.protocol_class, task.config)]
+        self.kinds = [NodeKind(task.protocol_class, task.config, task.nodes)]
         self.routers: _Routers | None = None
         self.wire_class = task.node_class()  # with the NAT traversal layer, if any
         self.targets = Targets()  # the addresses of the running nodes
@@ -179,14 +183,35 @@ class ClusterRun:
             record.state = "dead"
         self.futures.close()
 
+    def changed_settings(self) -> list[str]:
+        """Return the shared settings that nodes have changed since the last call."""
+        if not self.records or all(is_constant(kind.config) for kind in self.kinds):
+            return []
+        if self.carrier.stuck_nodes() or not self.carrier.can_restart:
+            return []
+        hosts = self.hosts.responsive()
+        replies = [self.carrier.begin(host, "changed_settings") for host in hosts]
+        if not self.is_virtual:
+            self.carrier.wait(replies, SETTINGS_TIMEOUT_S)
+        done = (reply for reply in replies if reply.done() and not reply.exception())
+        return sorted({name for reply in done for name in reply.result()})
+
+    def _remedy(self, restart: str) -> str:
+        """Return the advice to `restart`, if that can work."""
+        return restart if self.carrier.can_restart else "make a new cluster"
+
     def add_nodes(self, nodes: int) -> list[NodeRecord]:
         """Create honest nodes, which listen but have not joined yet."""
         first = self._honest_count
         attackers = len(self.records) - first  # they take indices, but no names
         homes = [host for host in range(self.honest_hosts) if self.carrier.is_up(host)]
         if not homes:
-            reason = "no host process is left for new nodes: restart a node first"
+            remedy = self._remedy("restart a node first")
+            reason = f"no host process is left for new nodes: {remedy}"
             raise ClusterError(reason)
+        if first and not is_constant(self.task.config):
+            for host in self.hosts.responsive()[:1]:
+                self.hosts.request(host, "require_room", first + nodes)
         records = []
         listen = []
         for number in range(first, first + nodes):
@@ -606,7 +631,9 @@ class ClusterRun:
         if node.state != "alive" and not (waits and node.state == "paused"):
             fix = "resume" if node.state == "paused" else "restart"
             remedy = "let her join again" if node.absence else f"{fix}({index}) first"
-            reason = f"{node.name} is {node.state} and cannot {verb}: {remedy}"
+            reason = (
+                f"{node.name} is {node.state} and cannot {verb}: {self._remedy(remedy)}"
+            )
             if node.away_state:
                 reason = f"{node.name} is away, so her node is dead and cannot {verb}"
                 reason += ": try again when she is back"
@@ -781,9 +808,10 @@ class ClusterRun:
         lost = [node.name for node in running if not node.is_exit_expected]
         if lost and why:  # first, since another thread may report once it sees a state
             more = f" and {len(lost) - 3} more" if len(lost) > 3 else ""
+            remedy = self._remedy("restart those nodes, or make a new cluster")
             self.unreported_exits.append(
                 f"host process {host} is gone, and with it {', '.join(lost[:3])}{more}"
-                f": {why}; restart those nodes, or make a new cluster"
+                f": {why}; {remedy}"
             )
         for node in running:
             if not self.frame_builder.is_active(node.name):

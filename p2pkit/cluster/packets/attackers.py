@@ -69,7 +69,8 @@ def add_attackers(
     if count < 1 or not 1 <= processes <= count:
         reason = f"{count} attackers in {processes} processes: give 1 or more each"
         raise ClusterError(reason)
-    kind = NodeKind(protocol_class, _settings(run, protocol_class, config, settings))
+    config = _settings(run, protocol_class, config, settings)
+    kind = NodeKind(protocol_class, config, count)
     _require_same_wire_format(protocol_class, run.task.protocol_class)
     with run.carrier.lock:
         return start_attackers(run, kind, count, machines, processes)

@@ -30,7 +30,7 @@ from p2pkit.introspection.attributes import (
     unpack,
 )
 from p2pkit.introspection.named_values import variables_used_by
-from p2pkit.introspection.own_settings import is_constant, large_settings
+from p2pkit.introspection.own_settings import is_constant
 from p2pkit.introspection.user_code import is_library_module
 from p2pkit.observe.verdict import Verdict
 from p2pkit.pickling.modules import imported_by
@@ -188,19 +188,15 @@ def _variables(owner: Any, digester: _Digester) -> Iterator[tuple[str, Any]]:
                 yield f"{owner.__name__}.{name}", value
 
 
-def snapshot(protocol: type, config: Any) -> Snapshot:
+def snapshot(protocol: type) -> Snapshot:
     """Return a digest of the data in each shared variable."""
     digester = _Digester(protocol)
-    settings = {
-        f"config.{name}": x for name, x in large_settings(protocol, config).items()
-    }
-    digests = {name: digester.digest(name, x) for name, x in settings.items()}
-    state: Snapshot = {id(config): (config, digests)}
+    state: Snapshot = {}
     known: dict[int, tuple[Any, bytes]] = {}  # many functions use one variable
     for owner, label in digester.owners:
         if id(owner) in state:
             continue
-        digests = {}
+        digests: dict[str, bytes] = {}
         state[id(owner)] = owner, digests
         for name, value in [(label, owner)] if label else _variables(owner, digester):
             if id(value) not in known:
@@ -210,14 +206,17 @@ def snapshot(protocol: type, config: Any) -> Snapshot:
 
 
 def changes(
-    protocol: type[Any], config: Any, before: Snapshot, accepted: Collection[str]
+    protocol: type[Any],
+    settings: Collection[str],
+    before: Snapshot,
+    accepted: Collection[str],
 ) -> Iterator[Verdict]:
     """Yield an inconclusive verdict if a variable differs from the snapshot `before`.
 
-    `accepted` names those that may change.
+    `settings` are the shared ones that changed. `accepted` names what may change.
     """
     shared = _SHARED.setdefault(protocol, set())
-    for key, (owner, digests) in snapshot(protocol, config).items():
+    for key, (owner, digests) in snapshot(protocol).items():
         if key not in before:  # the run has imported or cached it
             continue
         old = before[key][1]
@@ -225,7 +224,8 @@ def changes(
         if names and isinstance(owner, FunctionType) and imported_by(owner):
             names &= old.keys()  # the others came with its first import
         shared |= names
-    if changed := sorted(shared.difference(accepted)):
+    names = shared | {f"config.{name}" for name in settings}
+    if changed := sorted(names.difference(accepted)):
         detail = (
             f"The variable {changed[0]} changed. All nodes share a global, a class "
             "attribute, a closure, a default argument or a large setting without a "

@@ -26,7 +26,7 @@ from p2pkit.harness.exhaustive.fingerprint import Fingerprinter, Value, global_i
 from p2pkit.harness.exhaustive.randomness import ModelRandom
 from p2pkit.harness.exhaustive.timers import ModelTimer, Timers
 from p2pkit.introspection.attributes import note_initial_attributes
-from p2pkit.introspection.own_settings import own_settings
+from p2pkit.introspection.own_settings import OwnSettings
 from p2pkit.observe.values import copied
 
 Input = tuple[Any, ...]
@@ -55,7 +55,7 @@ class NodeSpec(NamedTuple):
     """
 
     protocol: Any
-    config: Any
+    settings: OwnSettings
     me: Contact
     indices: Mapping[Address, int]
     seed: int
@@ -153,7 +153,7 @@ class ModelNode:
         # As in a driver, the constructor draws the same values after each restart.
         rng.ids = rng.rounds = 0
         rng.begin_step(None, is_delivery=False)
-        config = own_settings(self.spec.protocol, self.spec.config)
+        config = self.spec.settings.for_node()
         self.protocol = self.spec.protocol(self.ctx, config)
         note_initial_attributes(self.protocol)
         rng.ids = max(rng.ids, before[0])
@@ -267,7 +267,8 @@ class ModelNode:
     def _constant_settings(self) -> Any:
         """Return the node's own settings while unchanged, else the original ones."""
         own = getattr(self.protocol, "config", None)
+        original = self.spec.settings.config
         with suppress(ValueError):  # arrays do not compare
-            if own is not self.spec.config and own == self.spec.config:
+            if own is not original and own == original:
                 return own
-        return self.spec.config
+        return original

@@ -69,7 +69,7 @@ class ClusterView:
         self._own_calls: list[Call] = []
         spec = system.setup.specs[0]
         self.protocol_class = spec.protocol
-        self.config = spec.config
+        self.config = spec.settings.config
         self.seed = spec.seed
         self.addresses = list(spec.indices)
         self._state_reads = false_passes.StateReads(spec.protocol)

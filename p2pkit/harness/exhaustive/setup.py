@@ -20,6 +20,7 @@ from p2pkit.harness.exhaustive.workloads import (
     Workload,
 )
 from p2pkit.harness.support import asyncio_programs
+from p2pkit.introspection.own_settings import OwnSettings
 
 SYSTEM_HOOKS = "on_ending", "on_lifecycle", "on_unreachable"
 """Hooks of classes that own a resource or simulate an operating system."""
@@ -86,10 +87,11 @@ def setup_of(trial: Any, bounds: Bounds) -> Setup:
     options = unambiguous(Cluster.__init__, trial.protocol, options)
     with Cluster(trial.protocol, bounds.nodes, seed=bounds.seed, **options) as cluster:
         run = cluster.run
-        config = cluster.config
+        run.changed_settings()  # the search reports them, so closing must not
+    own = OwnSettings(trial.protocol, cluster.config, bounds.nodes)
     indices = {record.address: record.index for record in run.records}
     specs = [
-        NodeSpec(trial.protocol, config, Contact(x.id, x.address), indices, bounds.seed)
+        NodeSpec(trial.protocol, own, Contact(x.id, x.address), indices, bounds.seed)
         for x in run.records
     ]
     names = [record.name for record in run.records]

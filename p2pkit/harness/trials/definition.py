@@ -37,6 +37,7 @@ class Definition(NamedTuple):
     client: Client | None
     rate_hz: float
     lasts_s: float
+    warm_up_s: float
     patience_s: float
     chaos: Chaos | Nemesis
     plan: tuple[Step, ...]

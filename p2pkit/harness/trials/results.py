@@ -133,7 +133,7 @@ class Played(NamedTuple):
     overlay : Snapshot, optional
         The overlay at the end, if the run was watched.
     began_s : float
-        The cluster's clock at time 0 of the steps, when all nodes had joined.
+        The cluster's clock at time 0 of the steps, after joining and warming up.
     reached : frozenset
         What happened at least once: pairs such as ``("events", "Elected")``.
     states : tuple of State

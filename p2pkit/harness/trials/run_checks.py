@@ -192,7 +192,7 @@ def own_state(record: RunRecord) -> Iterator[Verdict]:
     """
     yield from shared_variables.changes(
         record.protocol,
-        record.cluster.config,
+        record.cluster.run.changed_settings(),
         record.shared_before,
         record.accept_shared,
     )

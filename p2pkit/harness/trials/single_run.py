@@ -74,7 +74,7 @@ class Execution:
     carrier, watched
         As for `Trial.play`.
     on_start : callable, optional
-        Called when the nodes have joined.
+        Called when the nodes have joined and warmed up.
     """
 
     def __init__(
@@ -124,13 +124,13 @@ class Execution:
         cluster = self.cluster
         has_started = False
         with self._limits() as guard:
-            shared_before = shared_variables.snapshot(
-                self.trial.protocol, cluster.config
-            )
+            shared_before = shared_variables.snapshot(self.trial.protocol)
             try:
                 cluster.start()
                 with cluster:
                     has_started = True
+                    if self.trial.warm_up_s:
+                        cluster.advance(self.trial.warm_up_s)
                     played = self._play(shared_before, probe)
             except (Storm, watchdog.Stuck) as error:
                 runaway = self._runaway_verdict(error)

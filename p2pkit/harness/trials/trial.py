@@ -122,6 +122,10 @@ class Trial:
     lasts_s : float, optional
         Duration of the workload and the faults: 2, or chosen by a `Nemesis`. The
         run then settles for as long again.
+    warm_up_s : float
+        Time that passes after the nodes have joined and before the workload, as to
+        form a ring. It has no faults, and no property is checked. The times of a plan
+        and of a report count from its end.
     patience_s : float
         Timeout after which a generator client gives up on a call and continues.
     chaos : Nemesis or Chaos, optional
@@ -177,6 +181,7 @@ class Trial:
         nodes: int = 3,
         rate_hz: float | None = None,
         lasts_s: float | None = None,
+        warm_up_s: float = 0.0,
         patience_s: float = 1.0,
         chaos: Chaos | Nemesis | None = None,
         plan: Sequence[Step | Aim] = (),
@@ -196,6 +201,8 @@ class Trial:
         lasts_s = 2.0 if lasts_s is None else lasts_s
         validation.require_positive(rate_hz=rate_hz, lasts_s=lasts_s)
         validation.require_positive(patience_s=patience_s, max_handler_s=max_handler_s)
+        is_time = validation.is_number(warm_up_s) and 0 <= warm_up_s < inf
+        require(is_time, "warm_up_s must be seconds, 0 or more", warm_up_s)
         arguments.require_recovers(recovers, calls, nodes)
         self.recovers = recovers
         self.max_handler_s = max_handler_s
@@ -215,6 +222,7 @@ class Trial:
         self.max_events_hz = max_events_hz
         self.rate_hz = rate_hz
         self.lasts_s = lasts_s
+        self.warm_up_s = warm_up_s
         self.patience_s = patience_s
         self.chaos = chaos or Chaos()
         plan = tuple(plan) if isinstance(plan, Iterator) else plan
@@ -261,6 +269,7 @@ class Trial:
             client=self.client,
             rate_hz=self.rate_hz,
             lasts_s=self.lasts_s,
+            warm_up_s=self.warm_up_s,
             patience_s=self.patience_s,
             chaos=self.chaos,
             plan=self.plan,
@@ -632,9 +641,8 @@ class Trial:
             The most `calls`, `timers`, `restarts`, `crashes` and `joins` of one run,
             and its network and clock: see "Exhaustive search" in the testing reference.
             With `until_s`, the clock stops at each timer and every `tick_s`, by default
-            a quarter of it. `warm_up_s` passes without faults before the search, as to
-            form a ring. `nodes` replaces the trial's number, and `seed` decides ids,
-            arguments and random numbers.
+            a quarter of it. `nodes` and `warm_up_s` replace the trial's, and `seed`
+            decides ids, arguments and random numbers.
 
         Raises
         ------

@@ -98,7 +98,7 @@ def test_a_kill_and_a_close_are_not_reported(caplog):
 
 
 @pytest.mark.slow
-def test_a_killed_supervisor_is_named():
+def test_a_killed_supervisor_is_named(caplog):
     with Cluster(Mortal, 2, 1) as cluster:
         node = cluster[0]
         hosts_of()[0].parent().kill()
@@ -107,6 +107,9 @@ def test_a_killed_supervisor_is_named():
         for call in node.pid, node.restart:
             with pytest.raises(ClusterError, match="supervisor process has ended"):
                 call()
+        with pytest.raises(ClusterError, match="cannot pid: make a new cluster"):
+            node.pid()
+    assert caplog.messages[0].endswith("has ended; make a new cluster")
 
 
 @pytest.mark.slow
