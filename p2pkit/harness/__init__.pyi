@@ -15,6 +15,7 @@ from .faults.aims import Aim
 from .faults.disk import DiskNode
 from .faults.nemesis import Nemesis
 from .reports import evidence
+from .scenarios.comparison import returns, sends
 from .scenarios.findings import (
     Bands,
     Chart,
@@ -70,6 +71,7 @@ __all__ = [
     "budget", "check_contract", "converges", "empty_run", "eventually", "evidence",
     "fewest", "intervals", "last_write", "linearizable", "listed", "mean_interval",
     "monotonic_reads", "plain", "play", "play_on_sockets", "play_whole",
-    "plot_intervals", "ramp", "read_your_writes", "require_whole", "same_again",
-    "seed_of", "seeds_of", "share_of", "shown", "sweep", "try_often", "wilson", "zipf",
+    "plot_intervals", "ramp", "read_your_writes", "require_whole", "returns",
+    "same_again", "seed_of", "seeds_of", "sends", "share_of", "shown", "sweep",
+    "try_often", "wilson", "zipf",
 ]  # fmt: skip

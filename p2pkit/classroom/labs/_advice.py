@@ -9,10 +9,7 @@ from p2pkit.classroom.labs.check import ESSENTIAL_SUFFIX, Case, Check, Judge
 from p2pkit.harness import Finding, Subject, Verdict
 from p2pkit.harness.scenarios.findings import NO_ERROR
 
-SOCKETS_ADVICE = (
-    "if the checks in virtual time pass: does it use only the context for time and "
-    "randomness?"
-)
+SOCKETS_ADVICE = "on sockets too, time and randomness come only from `self.ctx`"
 
 NOT_TESTED = "not tested"
 """The `expected` text of a finding from `only_if`, whose `measured` is the reason."""

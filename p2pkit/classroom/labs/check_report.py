@@ -32,8 +32,8 @@ MARKS = {"yes": "&#10003;", "part": "&#9681;", "no": "&#10007;"}
 OUTCOMES = {"yes": "met", "part": "partly met", "no": "not met"}
 """The words before a requirement, which alone would read as a statement of fact."""
 
-HINT_LABEL = "possible cause or fix"
-"""The words before a hint, since several mistakes can lead to one measurement."""
+HINT_LABEL = "rule"
+"""The word before a hint, which states what is tested and does not blame any code."""
 
 COLORS = {"yes": "#1a8f5a", "part": "#b87900", "no": "#d9402a"}
 """Passed, partly passed and failed; legible on light and dark backgrounds."""
@@ -142,6 +142,7 @@ def verdict_html(check: Check, verdict: Verdict, points: float) -> str:
     if verdict.share < 1 and verdict.events:
         title = f"What happened (seed {verdict.seed})"
         parts.append(_details_html(title, list(verdict.events)))
+    if verdict.share < 1 and verdict.events and verdict.can_replay:
         lines = text_html(". Add `code=True` to see which of your lines ran.")
         lines = "" if check.kind == "sockets" else lines
         code = f'`from p2pkit import watch; watch(lab.replay("{check.id}"))`'
@@ -213,7 +214,7 @@ def _mark(finding: Finding) -> str:
 
 
 def _details(finding: Finding) -> Iterator[tuple[str, str]]:
-    """Yield what was observed first, and what the check can only suspect last."""
+    """Yield what was observed first, and the rule last."""
     if finding.expected == NOT_TESTED:
         yield "reason", finding.measured
         return

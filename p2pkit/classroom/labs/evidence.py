@@ -3,26 +3,13 @@
 from collections.abc import Callable, Generator, Iterator, Sequence
 from typing import Any
 
-from msgspec.structs import asdict, astuple, replace
+from msgspec.structs import astuple, replace
 
 from p2pkit.harness import Finding, OneNode, Run, Verdict
+from p2pkit.harness.scenarios.comparison import Witnessed
+from p2pkit.harness.scenarios.comparison import seen_in as seen_in
 from p2pkit.harness.scenarios.playback import Playback
 from p2pkit.harness.scenarios.runner import collect_runs
-
-
-class _Witnessed(Finding, frozen=True):
-    """A failed finding, with the events that led to it."""
-
-    events: tuple[str, ...] = ()
-    seed: int | None = None
-
-
-def seen_in(source: OneNode | Run, finding: Finding) -> Finding:
-    """Attach to a failed finding what has happened so far in its run."""
-    if finding.holds:
-        return finding
-    seed = source.scenario.seed if isinstance(source, Run) else None
-    return _Witnessed(**asdict(finding), events=source.last_events(), seed=seed)
 
 
 def witnessed(findings: Iterator[object]) -> tuple[Finding, ...]:
@@ -44,7 +31,7 @@ def with_evidence(verdict: Verdict) -> Verdict:
     """Attach to a verdict the events of its first failure that costs points."""
     failed = [finding for finding in verdict.findings if not finding.holds]
     first = next((finding for finding in failed if finding.weight), None)
-    if isinstance(first, _Witnessed):
+    if isinstance(first, Witnessed):
         seed = verdict.seed if first.seed is None else first.seed
         verdict = replace(verdict, events=first.events, seed=seed)
     fields = len(Finding.__struct_fields__)

@@ -7,7 +7,7 @@ so that a check can assert the exact reply, and that nothing else was sent.
 import heapq
 from collections.abc import Callable, Iterable
 from itertools import count
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, Self
 
 from msgspec import UNSET
 from msgspec.structs import replace
@@ -51,6 +51,38 @@ class Said(NamedTuple):
     at_s: float
     to: Address
     message: Any
+
+
+class Sent(list[Said]):
+    """Messages that a node has sent, with the part of its log that led to them."""
+
+    __slots__ = ("log", "node")
+
+    def __init__(
+        self, said: Iterable[Said], node: OneNode, log: list[LogEntry]
+    ) -> None:
+        super().__init__(said)
+        self.node = node
+        self.log = log
+
+    def holding(self, said: Iterable[Said]) -> Sent:
+        """Return other messages, such as a selection, as the result of these inputs."""
+        return Sent(said, self.node, self.log)
+
+    def only(self, *kinds: type) -> Sent:
+        """Return the messages of some types."""
+        return self.holding(x for x in self if isinstance(x.message, kinds))
+
+    def __add__(self, later: list[Said]) -> Sent:  # type: ignore[override]
+        total = self.holding(self)
+        total += later
+        return total
+
+    def __iadd__(self, later: Iterable[Said]) -> Self:  # type: ignore[override]
+        self.extend(later)
+        if isinstance(later, Sent):
+            self.log = self.log + later.log
+        return self
 
 
 class MockContext:
@@ -152,6 +184,7 @@ class OneNode:
         self._ids = id_format_of(config)
         self._peer_ids: dict[Address, int] = {}  # a check may fill it, for the names
         self._case_start = 0  # an index of the log
+        self._untaken_start = 0  # likewise
         self._unlisted: tuple[type[Any], ...] = ()
         self._excerpts: dict[tuple[str, ...], slice] = {}  # by their `last_events`
         self._added_tids: set[bytes] = set()  # of requests that came without one
@@ -162,7 +195,7 @@ class OneNode:
             runs.append(self)
         self.node.bootstrap(self.neighbors)
 
-    def hear(self, sender: Address | int, message: Any) -> list[Said]:
+    def hear(self, sender: Address | int, message: Any) -> Sent:
         """Deliver a message to the node through the codec; return what it sends.
 
         An integer `sender` is the index of a neighbor, from 0. Messages need no `tid`:
@@ -229,16 +262,18 @@ class OneNode:
     def result(self, value: Any) -> None:
         vars(self)["result"] = value  # a subclass may use this name for its own
 
-    def wait(self, seconds: float) -> list[Said]:
+    def wait(self, seconds: float) -> Sent:
         """Advance the clock; return what the node sends meanwhile."""
         self.ctx.log.append(LogEntry(self.ctx.now_s, "wait", seconds))
         self.ctx.ring_until(self.ctx.now_s + seconds, self.MAX_TIMER_CALLS)
         return self.take()
 
-    def take(self) -> list[Said]:
+    def take(self) -> Sent:
         """Return and clear the messages that the node has sent."""
         sent, self.ctx.said = self.ctx.said, []
-        return [self._as_received(message) for message in sent]
+        log = self.ctx.log[self._untaken_start :]
+        self._untaken_start = len(self.ctx.log)
+        return Sent(map(self._as_received, sent), self, log)
 
     def _as_received(self, said: Said) -> Said:
         """Remove the transaction id that `hear` added; reject a reply that has none."""

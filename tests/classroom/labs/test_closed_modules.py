@@ -1,6 +1,8 @@
 """A lab keeps students from the modules that hold its solutions."""
 
 import json
+import subprocess
+import sys
 from dataclasses import replace
 from pathlib import Path
 
@@ -56,3 +58,20 @@ def test_closing_a_module_that_does_not_exist_is_an_error(module):
 
     with pytest.raises(LabError, match=f"closes {module}, which is not a module"):
         valid_cases(Course(ROOT / "labs").source(lab.slug), lab)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("guard", ["hide_checks", "unload_checks"])
+def test_the_sandbox_removes_every_module_of_a_package_of_checks(guard):
+    code = (
+        "import sys\n"
+        "from p2pkit.classroom.labs import lab6_bandwidth as lab\n"
+        "from p2pkit.classroom.sandbox import guards\n"
+        "package = f'{lab.__name__}.checks'\n"
+        "assert f'{package}.streams' in sys.modules\n"
+        f"guards.{guard}()\n"
+        "assert not [name for name in sys.modules if name.startswith(package)]\n"
+        "assert not hasattr(lab, 'checks')\n"
+    )
+
+    subprocess.run([sys.executable, "-c", code], check=True)

@@ -1,12 +1,14 @@
 """For common mistakes, each line of a report agrees with what the code did."""
 
+from dataclasses import replace
+
 import pytest
 
 from p2pkit.classroom.lab_files.verify import CellEdit, WrongAnswer, apply_wrong_answer
 from p2pkit.classroom.labs import LabSession, find
 from p2pkit.classroom.labs.check_report import CheckReport
 from p2pkit.core import LabError
-from p2pkit.harness import LocalSubject
+from p2pkit.harness import LocalSubject, Verdict, ask
 from tests.classroom.labs.solutions import COURSE
 from tests.classroom.labs.solved_classes import names_of
 
@@ -34,7 +36,7 @@ def test_a_requirement_with_nothing_to_observe_is_reported_as_not_tested():
     for text in repr(silent), silent._repr_html_():
         assert "not tested: no member is declared dead before the timeout" in text
         assert "reason: it sends no heartbeat" in text
-        assert "0 are down" not in text
+        assert "s of silence, it declared" not in text
 
 
 def test_a_passed_requirement_of_the_solution_quotes_no_error():
@@ -155,6 +157,50 @@ def test_a_mistake_of_one_line_is_named(slug, check_id, edit, text):
 
     assert text in printed
     assert "invent" not in printed
+
+
+LAB5 = "lab5_failure_detection"
+LAB6 = "lab6_bandwidth"
+SILENCE = "self.ctx.now() - self.heard_s.get(peer, self.started_s)"
+NO_FALSE = "new.incarnation > old.incarnation"
+
+
+@pytest.mark.parametrize(
+    ("slug", "check_id", "edit", "text"),
+    [
+        (
+            LAB6,
+            "3.1",
+            ("split", "at + 4 : end", "at : end - 4"),
+            "[b'', b'\\x00', b'']",
+        ),
+        (LAB6, "1.2", ("read-headers", "len(frame) - length", "14"), "'ethernet'"),
+        (LAB6, "2.2", ("kind", 'get(b"y"), bytes', 'get("y"), bytes'), "returned None"),
+        (LAB5, "3.1", ("overrides", NO_FALSE, f"{NO_FALSE} or None"), "returned None"),
+        (LAB5, "2.1", ("prober", "not ack.done", "ack.done"), "not tested: no node is"),
+        (LAB5, "1.1", ("heartbeat", SILENCE, f"-({SILENCE})"), "dead: no member"),
+        (
+            LAB5,
+            "2.2",
+            ("prober", "return Ack(request.tag)", "Ack(request.tag)"),
+            "from neighbor 5, it sent nothing",
+        ),
+    ],
+)
+def test_a_report_shows_what_the_code_did(slug, check_id, edit, text):
+    assert text in repr(report(slug, check_id, names_with(slug, edit)))
+
+
+def test_a_replay_is_offered_only_if_a_node_ran():
+    lab = find(LAB6)
+    verdict = Verdict((ask("it parses", False),), events=("frame 1",))
+    check = replace(lab["1.1"], judge=lambda *_: verdict)
+    silent = names_with(LAB5, ("heartbeat", "self.ctx.send(peer, Beat())", "pass"))
+
+    without_nodes = check.examine(LocalSubject({}), lab.case("1.1", "generic"))
+
+    assert "replay" not in CheckReport(check, without_nodes, 0.0)._repr_html_()
+    assert "replay" in report(LAB5, "1.1", silent)._repr_html_()
 
 
 def test_a_replay_shows_what_a_given_method_changes():

@@ -28,6 +28,7 @@ from p2pkit.harness import (
     Finding,
     OneNode,
     Run,
+    Said,
     Scenario,
     Subject,
     Verdict,
@@ -278,7 +279,7 @@ def _outcomes(node: OneNode, case: Case, plan: _Plan) -> dict[int, str]:
     config = _config(case)
     steps = [(start, number) for number, (_, start, _) in plan.items()]
     steps += [(end, number) for number, (_, _, end) in plan.items() if end]
-    sent = []
+    sent: list[Said] = []
     for moment, number in sorted(steps):
         sent += node.wait(moment * config.timeout_s - node.ctx.now_s)
         peer, start, _ = plan[number]

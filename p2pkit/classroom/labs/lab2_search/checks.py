@@ -456,7 +456,7 @@ def _check_later_floods(subject: Subject, case: Case) -> Finding:
 
 def _searches_in_turn(node: OneNode) -> dict[str, list[Said]]:
     """Start a search for each title; only the second gets a hit."""
-    searches = {}
+    searches: dict[str, list[Said]] = {}
     for text in _TITLES:
         node.ask("search", text)
         searches[text] = node.take()
@@ -745,7 +745,7 @@ def _check_later_rings(subject: Subject, case: Case) -> Finding:
     quarter_s = config.patience_s / 4
 
     def ttls_of(node: OneNode, titles: tuple[str, ...]) -> dict[str, list[int]]:
-        sent = []
+        sent: list[Said] = []
         for step in range(80):
             for text in titles:
                 start, hit = _SEARCHES[text]

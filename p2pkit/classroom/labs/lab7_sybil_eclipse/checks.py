@@ -1040,7 +1040,7 @@ def _answer_finds(
 ) -> tuple[list[Address], bool]:
     """Answer a read with `named`; return the peers asked and whether it ended."""
     asked: list[Address] = []
-    sent = node.take()
+    sent: list[Said] = node.take()
     while sent and len(asked) < MAX_REQUESTS:
         finds = [packet for packet in sent if isinstance(packet.message, Find)]
         asked += [find.to for find in finds]

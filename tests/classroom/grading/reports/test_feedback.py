@@ -107,7 +107,7 @@ def test_check_without_its_prerequisite_names_only_the_one_that_failed() -> None
 def test_failure_begins_with_the_measurement() -> None:
     text = text_on(find("lab8_swarm"), graded("3.1", FAILED, FAILED))
 
-    assert "measured: twoexpected: threepossible cause or fix: rank them" in text
+    assert "measured: twoexpected: threerule: rank them" in text
 
 
 @pytest.mark.slow

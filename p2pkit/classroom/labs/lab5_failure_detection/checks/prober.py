@@ -1,0 +1,382 @@
+"""Checks 2.1 and 2.2: probes, direct and through helpers."""
+
+from typing import Any
+
+import msgspec
+
+from p2pkit.classroom.labs._advice import first_advice_only, only_if
+from p2pkit.classroom.labs._deadlines import deductions
+from p2pkit.classroom.labs._runs import also_visible
+from p2pkit.classroom.labs.check import ROUNDING, Case, check, deduction, essential
+from p2pkit.classroom.labs.evidence import seen_in
+from p2pkit.classroom.labs.lab5_failure_detection import wire
+from p2pkit.classroom.labs.lab5_failure_detection.checks.harness import (
+    FAKE_PEERS,
+    HELPER_DRAWS,
+    MAX_PROBES,
+    PROBER_DEPS,
+    SHORT_ACK_S,
+    STEP_S,
+    Harness,
+    with_long_period,
+    with_visible_seed,
+    without_updates,
+)
+from p2pkit.harness import Finding, Said, Subject, Verdict, ask, shown
+from p2pkit.harness.scenarios.comparison import compare, sends
+from p2pkit.harness.scenarios.mock_neighbors import Sent
+
+
+@check(
+    "2.1", "Prober probes indirectly when a ping gets no ack", points=10,
+    kind="one peer", names=PROBER_DEPS, helpers=3,
+)  # fmt: skip
+@also_visible(
+    "with 2 helpers and times twice as long", helpers=2, period_s=2.0, ack_s=0.6
+)
+def probes_members(subject: Subject, case: Case) -> Verdict:
+    case = with_visible_seed(case, "2.1")
+    prober = subject.protocol("Prober", wire.SPEC)
+    harness = Harness(prober, case)
+    node = harness.node
+    ping = harness.probe()
+    if ping is None:
+        claim = "it pings one member in each period"
+        nothing = ask(claim, False, "a Ping in each period", "no Ping in two periods")
+        return Verdict((nothing,), case.seed, node.last_events())
+    findings = [*_check_unanswered(harness, ping), *_check_answered(prober, case)]
+    if findings[1].holds:  # but that was one random draw
+        findings[1] = _check_helper_draws(prober, case, findings[1])
+    findings.append(_check_later_probes(prober, case))
+    if all(finding.holds for finding in findings):  # or it would repeat a failure
+        findings += deductions(_check_short_ack_time, prober, case)
+    return Verdict(essential(findings, 1), case.seed, node.last_events())
+
+
+def _check_short_ack_time(prober: type[Any], case: Case) -> list[Finding]:
+    """Follow an unanswered probe whose `ack_s` is a small share of the period."""
+    harness = Harness(prober, with_long_period(case, ack_s=SHORT_ACK_S))
+    node = harness.node
+    config = harness.config
+    if (ping := harness.probe()) is None:
+        return []
+    harness.wait_after(ping, config.period_s - STEP_S)
+    sent = [entry for entry in node.ctx.log if entry.kind == "sent"]
+    pings = [x for x in sent if isinstance(x.value, wire.Ping)]
+    copies = sum(x.value.tag == ping.message.tag for x in pings)
+    asked_s = [x.at_s - ping.at_s for x in sent if isinstance(x.value, wire.PingReq)]
+    latest_s = config.ack_s + harness.grace_s
+    findings = (
+        ask(
+            "the helpers are asked after ack_s, however long the period is",
+            bool(asked_s) and asked_s[0] <= latest_s + ROUNDING,
+            f"after {config.ack_s:g} to {latest_s:g} s, with a period of "
+            f"{config.period_s:g} s",
+            f"after {asked_s[0]:.2f} s" if asked_s else "none was asked",
+            "wait for `self.config.ack_s`, and not for a share of the period",
+            2.0,
+        ),
+        ask(
+            "a probe sends no request twice",
+            copies == 1 and len(asked_s) <= config.helpers,
+            f"1 Ping and {config.helpers} PingReq",
+            f"{copies} Ping and {len(asked_s)} PingReq",
+            "ping the target once, and ask the helpers once",
+        ),
+    )
+    return [seen_in(node, finding) for finding in findings]
+
+
+def _check_unanswered(harness: Harness, ping: Said) -> list[Finding]:
+    """Check what the member does after a ping goes unanswered."""
+    node = harness.node
+    config = harness.config
+    wanted = min(config.helpers, FAKE_PEERS - 1)
+    harness.wait_after(ping, STEP_S)  # `probe` has skipped a part of this step
+    before = without_updates(harness.wait_after(ping, config.ack_s - 2 * STEP_S))
+    asked = without_updates(harness.wait_after(ping, config.ack_s + STEP_S))
+    for step in range(2, round(harness.grace_s / STEP_S) + 1):
+        if len(asked) < wanted:
+            delay_s = config.ack_s + step * STEP_S
+            asked += without_updates(harness.wait_after(ping, delay_s))
+    rest = without_updates(harness.wait_after(ping, config.period_s - 5 * STEP_S))
+    helpers = {packet.to for packet in asked}
+    request = wire.PingReq(ping.message.tag, ping.to)
+    logged = (record.value for record in node.ctx.log)
+    # A PingReq counts here even if it is early or late.
+    is_indirect = any(isinstance(message, wire.PingReq) for message in logged)
+    is_exact = len(asked) == len(helpers - {ping.to}) == wanted and all(
+        packet.message == request for packet in asked
+    )
+    still_none = harness.down
+    down = harness.wait_for_failure(ping)
+    helped = sends(
+        f"then {wanted} helpers are asked, different ones, and not the target",
+        before + asked + rest,
+        f"{shown(request)} to {wanted} members other than {node.name_of(ping.to)}, "
+        f"{config.ack_s:g} s after the unanswered ping",
+        "without an ack after `self.config.ack_s`, ask `self.config.helpers` at once",
+        2.0,
+        holds=is_exact,
+    )
+    if is_indirect and not asked:
+        when = "too late" if rest else "earlier"
+        helped = msgspec.structs.replace(helped, measured=f"helpers were asked {when}")
+    claim = "no node is declared dead before the helpers had their time"
+    rule = "after asking the helpers, a probe waits until its period ends"
+    patient = sends(claim, rest, [], rule, 2.0)
+    if still_none:
+        what = "before the period was over, it declared dead:"
+        hasty = harness.names(still_none)
+        patient = compare(claim, what, hasty, harness.names([]), rule, 2.0)
+    return [
+        sends("nothing happens until ack_s has passed", before, []),
+        msgspec.structs.replace(helped, share=(is_indirect + is_exact) / 2),
+        only_if(asked, "no helper was asked after ack_s", patient),
+        compare(
+            "at the end of the period the target is declared dead",
+            "after a ping that got no ack, it declared dead:",
+            harness.names(down),
+            harness.names([ping.to]),
+            "a probe has one target, and fails one period after the ping",
+            2.0,
+            holds=down == [ping.to],
+        ),
+    ]
+
+
+def _check_helper_draws(prober: type[Any], case: Case, first: Finding) -> Finding:
+    """Return `first`, or half of it if a probe asks its target, or a helper twice."""
+    harness = Harness(prober, case)
+    node = harness.node
+    for _ in range(HELPER_DRAWS):
+        node._begin_case()
+        if (ping := harness.probe()) is None:
+            break
+        sent = harness.wait_for_helpers(ping)
+        asked = [
+            x for x in sent if x.message == wire.PingReq(ping.message.tag, ping.to)
+        ]
+        if len({request.to for request in asked} - {ping.to}) < len(asked):
+            helpers = ", ".join(node.name_of(request.to) for request in asked)
+            finding = msgspec.structs.replace(
+                first,
+                share=0.5,
+                measured=f"a probe of {node.name_of(ping.to)} asked {helpers}",
+                hint="pick all helpers at once, and exclude the target",
+            )
+            return seen_in(node, finding)
+        harness.ack(ping)
+    return first
+
+
+def _check_later_probes(prober: type[Any], case: Case) -> Finding:
+    """Answer some probes of one member, and not others."""
+    harness = Harness(prober, case)
+    answers = [False, True, False, True, False]
+    helped = []
+    silent = []
+    ping = None
+    for is_answered in answers:
+        if (ping := harness.probe()) is None:
+            break
+        if is_answered:
+            harness.ack(ping)
+        else:
+            silent.append(ping.to)
+        sent = harness.wait_for_helpers(ping)
+        helped.append(any(isinstance(x.message, wire.PingReq) for x in sent))
+    down = harness.wait_for_failure(ping) if ping else harness.down
+    is_first_right = helped[:1] == [True] and silent[0] in down
+    is_right = helped == [not x for x in answers] and set(down) == set(silent)
+    finding = ask(
+        "a probe is not affected by how the earlier ones ended",
+        is_right or not is_first_right or not _heeds_ack(prober, case),
+        f"helpers and a death for the unanswered probes: {[not x for x in answers]}",
+        f"helpers: {helped}; {len(down)} declared dead",
+        "each probe has its own target, tag and ack",
+        2.0,
+    )
+    return seen_in(harness.node, deduction(finding))
+
+
+def _heeds_ack(prober: type[Any], case: Case) -> bool:
+    """Return whether an ack ends a member's first probe."""
+    harness = Harness(prober, case)
+    if (ping := harness.probe()) is None:
+        return False
+    harness.ack(ping)
+    sent = harness.wait_after(ping, harness.config.period_s + 3 * STEP_S)
+    return not harness.down and not any(
+        isinstance(x.message, wire.PingReq) for x in sent
+    )
+
+
+def _check_answered(prober: type[Any], case: Case) -> list[Finding]:
+    """Check the effect of direct and relayed acks, and that all peers get probed."""
+    direct = Harness(prober, case)
+    relayed = Harness(prober, case)
+    ping = direct.probe()
+    sent = Sent([], direct.node, [])
+    if ping is not None:
+        sent = without_updates(direct.ack(ping))
+        sent += direct.wait_for_helpers(ping)
+        direct.wait_after(ping, direct.config.period_s - STEP_S)
+    asked = relayed.probe()
+    helper: list[Said] = []
+    if asked is not None:
+        helper = relayed.wait_for_helpers(asked)
+        if helper:
+            relayed.node.hear(helper[0].to, wire.Ack(asked.message.tag))
+        relayed.wait_after(asked, relayed.config.period_s + STEP_S)
+    targets = set[object]()
+    crowd = Harness(prober, case)
+    for _ in range(MAX_PROBES):
+        probe = crowd.probe()
+        if probe is None or len(targets) == FAKE_PEERS:
+            break
+        targets.add(probe.to)
+        crowd.ack(probe)
+    claim = "a timely ack causes no indirect probe and no failure"
+    rule = "ping one member in a period, and ask helpers only without its Ack"
+    quiet = sends(claim, sent, [], rule)
+    no_member = direct.names([])
+    if not sent:
+        what = "after the ack, it declared dead:"
+        quiet = compare(claim, what, direct.names(direct.down), no_member, rule)
+    saved = compare(
+        "an answer through a helper counts as well",
+        "after a helper passed on the ack, it declared dead:",
+        relayed.names(relayed.down),
+        no_member,
+        "an Ack with the probe's tag counts, from whichever member",
+    )
+    is_tested = asked is not None and (helper or saved.holds)
+    spread = compare(
+        "every member is probed, at random",
+        f"within {MAX_PROBES} periods, the number of members pinged was",
+        len(targets),
+        FAKE_PEERS,
+        "ping one random member in each period, drawn anew",
+    )
+    return [
+        seen_in(direct.node, only_if(ping, "it sends no ping", quiet)),
+        seen_in(relayed.node, only_if(is_tested, "no helper was asked", saved)),
+        seen_in(crowd.node, spread),
+    ]
+
+
+@check(
+    "2.2", "Prober answers, and pings for others", points=6, kind="one peer",
+    names=PROBER_DEPS,
+)  # fmt: skip
+def relays_probes(subject: Subject, case: Case) -> Verdict:
+    harness = Harness(subject.protocol("Prober", wire.SPEC), case)
+    node = harness.node
+    asker = node.neighbors[0]
+    other = node.neighbors[1]
+    target = node.neighbors[5]
+    direct = without_updates(node.hear(asker, wire.Ping(41)))
+    first = without_updates(node.hear(asker, wire.PingReq(7, target)))
+    second = without_updates(node.hear(other, wire.PingReq(7, target)))
+    pings = (first + second).only(wire.Ping)
+    tags = [ping.message.tag for ping in pings]
+    replies = [harness.ack_to_helper(target, tag) for tag in tags]
+    again = [without_updates(node.hear(target, wire.Ack(tag))) for tag in tags]
+    nothing = Sent([], node, [])
+    acks = [(asker, wire.Ack(7)), (other, wire.Ack(7))]
+    relayed = sends(
+        "the ack is relayed to the requester, with the requester's tag",
+        sum(replies, nothing),
+        acks,
+        "the Ack that `relay` returns goes to the requester",
+        2.0,
+        holds=[[(x.to, x.message) for x in reply] for reply in replies]
+        == [[ack] for ack in acks],
+    )
+    rule = "a duplicate of the target's ack is not passed on"
+    once = sends("an answer is passed on once", sum(again, nothing), [], rule)
+    findings: tuple[Finding, ...] = (
+        sends(
+            "a ping is answered with its tag, and a PingReq by a ping",
+            direct + first,
+            "Ack(tag=41) to neighbor 0, then a Ping to neighbor 5",
+            "the base class answers pings; a helper must ping the target",
+            holds=[(x.to, x.message) for x in direct] == [(asker, wire.Ack(41))]
+            and bool(pings),
+        ),
+        sends(
+            "for a PingReq the target is pinged, with a tag of its own",
+            first + second,
+            "one Ping to neighbor 5 for each, with two different tags",
+            "the requesters' tags may be equal: use a new tag for your own ping",
+            holds=len(first) == len(second) == 1
+            and [ping.to for ping in pings] == [target, target]
+            and len(set(tags)) == 2,
+        ),
+        only_if(pings, "it does not ping the target", relayed),
+        only_if(any(replies), "it passes no answer on", once),
+        _check_silent_target(subject, case),
+        _check_later_relays(subject, case),
+    )
+    if all(finding.holds for finding in findings):  # or it would repeat a failure
+        findings += tuple(deductions(_check_one_ping, subject, case))
+    return Verdict(tuple(first_advice_only(findings)), case.seed, node.last_events())
+
+
+def _check_later_relays(subject: Subject, case: Case) -> Finding:
+    """Ask one helper several times; of two targets at once, only the first answers."""
+    harness = Harness(subject.protocol("Prober", wire.SPEC), case)
+    node = harness.node
+    first, second = node.neighbors[5:7]
+    relayed = []
+    for requests in {7: first}, {8: second, 9: first}, {10: first}:
+        sent = [
+            x
+            for tag, to in requests.items()
+            for x in node.hear(0, wire.PingReq(tag, to))
+        ]
+        live = next(iter(requests.values()))
+        for ping in [x for x in sent if x.to == live]:
+            sent += harness.ack_to_helper(live, ping.message.tag)
+        relayed.append([x.message.tag for x in sent if isinstance(x.message, wire.Ack)])
+    right = [[7], [8], [10]]
+    finding = compare(
+        "each later request is answered only by the ack of its own target",
+        "in three rounds of requests, it passed on acks with the tags",
+        relayed,
+        right,
+        "each request has its own ping, requester and tag",
+        holds=relayed == right or relayed[0] != right[0],
+    )
+    return seen_in(node, deduction(finding))
+
+
+def _check_silent_target(subject: Subject, case: Case) -> Finding:
+    harness = Harness(subject.protocol("Prober", wire.SPEC), case)
+    node = harness.node
+    sent = node.hear(0, wire.PingReq(7, node.neighbors[5]))
+    sent += node.wait(2 * harness.config.period_s)
+    claim = "if the target is silent, the requester gets no ack"
+    rule = "an Ack says that the target is alive: send none after a timeout"
+    acks = sent.only(wire.Ack)
+    return deduction(sends(claim, acks, "no Ack", rule, holds=not acks))
+
+
+def _check_one_ping(subject: Subject, case: Case) -> list[Finding]:
+    """Count a helper's pings of a silent target, beyond those of its own probes."""
+    prober = subject.protocol("Prober", wire.SPEC)
+    idle = Harness(prober, case)
+    node = Harness(prober, case).node
+    wait_s = 2 * idle.config.period_s
+    own = idle.node.wait(wait_s)
+    sent = node.hear(0, wire.PingReq(7, node.neighbors[5])) + node.wait(wait_s)
+    pings = len(sent.only(wire.Ping)) - len(own.only(wire.Ping))
+    finding = ask(
+        "a helper pings a silent target once",
+        pings <= 1,
+        "1 Ping besides its own probes",
+        f"{pings} of them",
+        "a helper does not retransmit its ping",
+    )
+    return [seen_in(node, finding)]
