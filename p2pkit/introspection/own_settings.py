@@ -15,7 +15,7 @@ import sys
 from collections.abc import Callable, Container
 from contextlib import suppress
 from contextvars import ContextVar
-from functools import cache
+from functools import cache, partial
 from hashlib import sha256
 from types import MappingProxyType
 from typing import Any
@@ -55,12 +55,13 @@ class OwnSettings:
         self.max_nodes: dict[str, int] = {}
         self._flat: dict[str, Any] = {}
         self._nested: _Snapshot | None = None
-        self._watched: dict[str, tuple[Any, bytes]] = {}  # with its digest
+        self._watched: dict[str, Callable[[], _Content]] = {}
         names = getattr(config, "__struct_fields__", ())
         if mutable := [x for x in names if not is_constant(getattr(config, x))]:
             self.config = copy.copy(config)
             self._named = cache(lambda: named_values(protocol, type(config)))
             self._sort(mutable, max(SMALL_BYTES, MAX_COPIED_BYTES // max(1, nodes)))
+        self._digests = {name: _digest(read) for name, read in self._watched.items()}
 
     def for_node(self) -> Any:
         """Return the settings of a node that starts or restarts."""
@@ -75,10 +76,9 @@ class OwnSettings:
 
     def take_changes(self) -> list[str]:
         """Return the shared settings that have changed since the last call."""
-        before = self._watched.copy()
-        for name, (value, _) in before.items():
-            self._watch(name, value)
-        return [name for name in before if before[name][1] != self._watched[name][1]]
+        before = self._digests
+        self._digests = {name: _digest(read) for name, read in self._watched.items()}
+        return [name for name in before if before[name] != self._digests[name]]
 
     def _sort(self, names: list[str], max_bytes: int) -> None:
         nested = {}  # pickled together: an object in two settings stays one object
@@ -89,13 +89,13 @@ class OwnSettings:
                 snapshot = None if flat_bytes else _Snapshot(value, self._named)
                 initial = snapshot.load() if snapshot else copy.copy(value)
             except Exception:  # noqa: BLE001  # Python cannot copy it, so nodes share it
-                self._watch(name, value)
+                self._watched[name] = partial(_Content, value, is_copy=False)
                 continue
             size = len(snapshot.data) if snapshot else flat_bytes
             if size > max_bytes:
                 writable: list[Any] = []
                 force_setattr(self.config, name, read_only(initial, {}, writable))
-                self._watch(name, writable)
+                self._watched[name] = partial(_Content, writable, is_copy=True)
                 continue
             if size > SMALL_BYTES:
                 self.max_nodes[name] = MAX_GROWN_BYTES // size
@@ -106,12 +106,12 @@ class OwnSettings:
         if nested:
             self._nested = _Snapshot(nested, self._named)
 
-    def _watch(self, name: str, value: Any) -> None:
-        try:
-            digest = sha256(_Content(value, self._named).data).digest()
-        except Exception:  # noqa: BLE001  # Python cannot read it either
-            digest = b""
-        self._watched[name] = value, digest
+
+def _digest(read: Callable[[], _Content]) -> bytes:
+    try:
+        return sha256(read().data).digest()
+    except Exception:  # noqa: BLE001  # Python cannot read it
+        return b""
 
 
 def is_constant(value: Any) -> bool:
@@ -206,7 +206,14 @@ class _Snapshot(pickle.Pickler):
 
 
 class _Content(_Snapshot):
-    """A pickle that is only compared, so it omits the caches that reading fills."""
+    """A pickle that is only compared, so it omits the caches that reading fills.
+
+    In a value that has no copy, a library's object is a resource, as a progress bar is.
+    """
+
+    def __init__(self, value: Any, *, is_copy: bool) -> None:
+        self._is_copy = is_copy
+        super().__init__(value, set)
 
     def reducer_override(self, value: Any) -> Any:
         if value is object:
@@ -214,7 +221,8 @@ class _Content(_Snapshot):
         kind = type(value)
         form = form_of(kind)
         content: Any
-        if not _is_data(value):
+        is_librarys = form == "object" and is_library_module(kind.__module__)
+        if not _is_data(value) or (is_librarys and not self._is_copy):
             content = repr(value) if form in ("scalar", "text") else None
         elif kind.__module__.startswith("pandas") and hasattr(value, "axes"):
             content = [part.to_numpy() for part in (value, *value.axes)]
@@ -222,7 +230,7 @@ class _Content(_Snapshot):
             return NotImplemented
         else:
             form, content = unpack(value)
-            if form == "object" and is_library_module(kind.__module__):
+            if form == "object" and is_librarys:
                 # Without flags such as SciPy's ``_has_sorted_indices``
                 content = [x for x in content.items() if type(x[1]) is not bool]
         return object, (), [content]

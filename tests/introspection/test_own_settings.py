@@ -1,6 +1,7 @@
 """What a node changes in its settings, no other node sees."""
 
 import copy
+import io
 import pickle
 import threading
 from collections import Counter
@@ -15,6 +16,7 @@ import networkx as nx
 import numpy as np
 import pandas as pd
 import pytest
+from tqdm import tqdm
 
 from p2pkit import Cluster
 from p2pkit.core import ClusterError, Settings
@@ -230,6 +232,23 @@ def test_closing_names_a_shared_setting_that_was_changed(
     with pytest.raises(ClusterError, match="changed the setting extra"):
         cluster.close()
     cluster.close()
+
+
+def test_nodes_may_advance_a_progress_bar(monkeypatch):
+    monkeypatch.setattr(tqdm, "monitor_interval", 0)  # or it starts a thread
+
+    class Reporting(Store):
+        def write(self, value):
+            self.config.extra["bar"].update(value)
+
+    with (
+        tqdm(file=io.StringIO()) as bar,
+        Cluster(Reporting, 2, carrier="virtual", extra={"bar": bar}) as cluster,
+    ):
+        for node in cluster:
+            node.write(1)
+
+    assert bar.n == 2
 
 
 class Counting(Store):
