@@ -179,6 +179,10 @@ class Broadcasts:
             self._find_firsts(origins)
             self._find_copies()
 
+    def is_id(self, result: object) -> bool:
+        """Return whether what a call returned only names what it has spread."""
+        return isinstance(result, bytes) and result in self.ids
+
     def is_foreign(self, sent: LogEntry) -> bool:
         """Return whether a message is known to carry only other broadcasts."""
         if sent.kind not in self.kinds or (sent.kind, sent.what) in self._ours:

@@ -95,10 +95,10 @@ class Cost:
         Returns
         -------
         pandas.DataFrame
-            The call: `node`, `method`, `ok`, `result`, `took_s`. Its messages:
-            `reached`, `hops`, `result_hops`, `messages`, `lost`. Its bytes:
-            `sent_bytes`, `wire_bytes`, each of `parts`, `is_lower_bound` and
-            `is_estimate`.
+            The call: `node`, `method`, `ok`, `result`, `found`. Its times: `took_s`,
+            `result_s`, `spread_s`. Its messages: `reached`, `hops`, `result_hops`,
+            `messages`, `lost`, `peak_messages`. Its bytes: `sent_bytes`,
+            `wire_bytes`, each of `parts`, `is_lower_bound` and `is_estimate`.
         """
         self._require_measured()
         pandas = load("pandas", "view")
@@ -106,7 +106,8 @@ class Cost:
         # As objects, or a key of 160 bits beside a None would be rounded to a float.
         results = [row["result"] for row in self._rows]
         table["result"] = pandas.Series(results, dtype=object)
-        return table.astype({"result_hops": float, "took_s": float})
+        may_be_missing = "took_s", "result_s", "spread_s", "result_hops"
+        return table.astype(dict.fromkeys(may_be_missing, float))
 
     def _require_measured(self) -> None:
         if not self.parts:
@@ -248,12 +249,16 @@ def _row(call: MeasuredCall, account: Account, is_lower_bound: bool) -> dict[str
         "method": summary.title,
         "ok": ended_s is not None and not operation.error,
         "result": operation.result,
+        "found": call.has_result,
         "took_s": None if ended_s is None else ended_s - operation.began_s,
+        "result_s": call.result_s,
+        "spread_s": call.spread_s,
         "reached": summary.reached,
         "hops": summary.hops,
         "result_hops": summary.result_hops,
         "messages": len(summary.messages),
         "lost": sum(message.role == "lost" for message in summary.messages),
+        "peak_messages": call.peak_messages,
         "sent_bytes": account.sent_bytes,
         "wire_bytes": account.wire_bytes,
         **account.parts,

@@ -177,7 +177,7 @@ def _describe_rumor(
     summary: CallSummary, call: FollowedOperation, broadcasts: Broadcasts
 ) -> None:
     """Tell what a call has spread, if it returned only the id of that, or nothing."""
-    is_id = isinstance(call.result, bytes) and call.result in broadcasts.ids
+    is_id = broadcasts.is_id(call.result)
     times_s = [entry.at_s for entry in broadcasts.informed.values()]
     if not times_s or not (is_id or call.result is None):
         return

@@ -1,7 +1,7 @@
 """Waits for the calls of a measured block to end, and makes the summary of each."""
 
 import sys
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -38,13 +38,26 @@ class MeasuredCall(NamedTuple):
     """A call, its part of the log, and its summary.
 
     `billed` has the messages whose bytes count for it. A round of gossip may serve
-    several calls, but its bytes count only for one.
+    several calls, but its bytes count only for one. The last three fields are from
+    the methods of `SummaryBuilder`.
     """
 
     operation: FollowedOperation
     call_log: CallLog
     summary: CallSummary
     billed: dict[LoggedMessage, CallMessage]
+    has_result: bool
+    result_s: float | None
+    spread_s: float | None
+
+    @property
+    def peak_messages(self) -> int:
+        """The most messages that one node has received, with injected duplicates."""
+        received = Counter[str]()
+        for message in self.call_log.parents:
+            if not message.addressed:  # else it went to an attacker's socket
+                received[message.target] += len(message.receipts)
+        return max(received.values(), default=0)
 
     @property
     def shares_messages(self) -> bool:
@@ -129,7 +142,8 @@ def summarize_calls(
             moves = billed[message].part == USEFUL != earlier[message].part
             del (earlier if moves else billed)[message]
         billed_in.update(dict.fromkeys(billed, billed))
-        measured.append(MeasuredCall(call, call_log, built.summary, billed))
+        outcome = built.has_result(), built.result_s(), built.spread_s()
+        measured.append(MeasuredCall(call, call_log, built.summary, billed, *outcome))
     return measured
 
 

@@ -136,6 +136,31 @@ class SummaryBuilder:
         """Return whether a message carries one of the operation's broadcasts."""
         return message.kind in self._broadcasts.kinds
 
+    def has_result(self) -> bool:
+        """Return whether the call has returned something that it looked for or made."""
+        operation = self._operation
+        if operation.ended_s is None or operation.error or self.summary.is_attack:
+            return False
+        result = operation.result
+        return not (is_miss(result) or self._broadcasts.is_id(result))
+
+    def result_s(self) -> float | None:
+        """Return the time until the caller had its first result, if that is known."""
+        at_s = self._first_result_at_s() if self.has_result() else None
+        return None if at_s is None else max(0.0, at_s - self._operation.began_s)
+
+    def spread_s(self) -> float | None:
+        """Return the time until the last of the nodes that it reached was reached."""
+        reached_at_s: dict[str, float] = {}
+        for message in self._by_arrival():
+            # A lookup also counts the nodes that it has reached off its route.
+            if self._requests or self.by_logged[message].is_first:
+                reached_at_s.setdefault(message.target, message.arrived_s)
+        reached_at_s.pop(self.summary.origin, None)
+        if not reached_at_s:
+            return None
+        return max(0.0, max(reached_at_s.values()) - self._operation.began_s)
+
     def _build(self) -> None:
         summary = self.summary
         self._mark_forward()
@@ -330,6 +355,37 @@ class SummaryBuilder:
             route = _without_exchange(self._ancestors(last)) if is_known else []
         for message in route:
             message.leads = True
+
+    def _first_result_at_s(self) -> float | None:
+        operation = self._operation
+        last = self._last
+        if not self._own_ends or self._own_ends[-1].cause == operation.cause:
+            return operation.ended_s  # it has returned without waiting
+        if offers := list(self._offers(last)):
+            if isinstance(operation.result, bytes):
+                offers = self._results(last)
+            return offers[0].arrived_s if offers else None
+        if self._requests or (last and last.sent.is_useful is not None):
+            return operation.ended_s  # no message had it, as with a lookup's peers
+        carrier = self._undeclared_result()
+        return carrier.arrived_s if carrier else None
+
+    def _undeclared_result(self) -> LoggedMessage | None:
+        """Return the first message with the result, for a class that names none."""
+        result = self._operation.result
+        received = [
+            message
+            for message in self._by_arrival()
+            if message.target == self.summary.origin
+            and self.is_return(message)
+            and has_arrived_before(message, self._own_ends[-1])
+        ]
+        codec = self._run.wire_class.codec
+        if isinstance(result, bytes) and (exact := with_value(received, result, codec)):
+            return exact[0]
+        may_be_gathered = len(received) > 1 and isinstance(result, list | set | dict)
+        is_traced = any(message.leads for message in self.summary.messages)
+        return self._last if is_traced and not may_be_gathered else None
 
     def _result_hops(self) -> int | None:
         """Return the hops to the node that gave the result, if there is one."""
