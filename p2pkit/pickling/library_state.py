@@ -5,12 +5,11 @@ is what its own functions assign, or what it computes from the pid, a clock or a
 """
 
 import ast
-import functools
 import inspect
 import linecache
 import sys
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from importlib.util import resolve_name
 from types import FunctionType, ModuleType
 from typing import Any, NamedTuple
@@ -35,6 +34,9 @@ class _Source(NamedTuple):
     literals: set[str]  # bound to a literal
     rebound: set[str]  # declared global, or assigned as an attribute
     bindings: dict[str, list[ast.AST]]  # the expressions, functions and imports
+
+
+_sources: dict[str, _Source] = {}  # by file
 
 
 def is_setting(module: str, key: str) -> bool:
@@ -111,10 +113,23 @@ def _bound(alias: ast.alias) -> str:
 
 
 def _source_of(module: str) -> _Source:
-    return _parse(variables_of(module).get("__file__") or "")
+    file = variables_of(module).get("__file__") or ""
+    parse_files([file])
+    return _sources[file]
 
 
-@functools.cache
+def parsed_files() -> list[str]:
+    """Return the files whose source this process has needed."""
+    return list(_sources)
+
+
+def parse_files(files: Iterable[str]) -> None:
+    """Read the source of some files, unless that is done; forks then need not."""
+    for file in files:
+        if file not in _sources:
+            _sources[file] = _parse(file)
+
+
 def _parse(file: str) -> _Source:
     tree = ast.parse("".join(linecache.getlines(file)) if file.endswith(".py") else "")
     source = _Source(set(), set(), defaultdict(list))

@@ -17,7 +17,7 @@ _LOOKUPS = frozenset({
 })  # fmt: skip
 """Code with one of these names may read any variable of a module that it refers to."""
 
-_SCOPE_LOOKUPS = frozenset({"globals", "eval", "exec", "get_type_hints", "modules"})
+SCOPE_LOOKUPS = frozenset({"globals", "eval", "exec", "get_type_hints", "modules"})
 """Code with one of these may read any variable of its own module, or of a class's."""
 
 CLASS_LOOKUPS = frozenset({"pickle", "joblib", "read_pickle", "__subclasses__"})
@@ -127,7 +127,7 @@ class ModuleUses:
         return {name: value for name, value in scope.items() if name in names}
 
     def _may_read_all(self, module: str) -> bool:
-        if self.needed[module] and self.names & _SCOPE_LOOKUPS:
+        if self.needed[module] and self.names & SCOPE_LOOKUPS:
             return True
         if module in self.referred and self.names & _LOOKUPS:
             return True

@@ -7,14 +7,15 @@ from statistics import NormalDist
 
 
 def wilson(
-    successes: int, trials: int, confidence: float = 0.95
+    successes: float, trials: float, confidence: float = 0.95
 ) -> tuple[float, float]:
     """Return the Wilson score interval for a success rate.
 
     Parameters
     ----------
-    successes, trials : int
-        The numbers of successes and of trials; at least one trial.
+    successes, trials : float
+        The numbers of successes and of trials; at least one trial. Those of an
+        effective sample size need not be whole.
     confidence : float
         The confidence level, between 0 and 1.
 

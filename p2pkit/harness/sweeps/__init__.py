@@ -1,7 +1,8 @@
 """Parameter sweeps: call a function for each cell of a grid, and tabulate the results.
 
 A *cell* is one combination of parameters with one seed. ``cells.py`` defines cells and
-their rows, ``workers.py`` runs them, and ``cache.py`` stores them.
+their rows, ``workers.py`` runs them, and ``cache.py`` stores them. ``parameters.py``
+reads the table again, for the intervals of ``summary.py`` and ``plot.py``.
 """
 
 import logging

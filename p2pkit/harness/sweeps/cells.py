@@ -169,6 +169,7 @@ def tabulate(cells: list[Cell], done: Mapping[int, Rows]) -> pd.DataFrame:
         refuse_parameters(cell_rows, first)
     columns = dict.fromkeys([*first, "seed", *(name for row in rows for name in row)])
     table: pd.DataFrame = load("pandas", "view").DataFrame(rows, columns=list(columns))
+    table.attrs["parameters"] = list(first)  # one may be named like pandas' index
     return table
 
 

@@ -9,7 +9,7 @@ import hashlib
 import io
 import sys
 from types import CodeType, FunctionType, MemberDescriptorType, ModuleType
-from typing import Any, ParamSpec, TypeVar
+from typing import Any, ForwardRef, ParamSpec, TypeVar
 
 import cloudpickle  # type: ignore[import-untyped]  # ships no types
 import msgspec
@@ -35,11 +35,17 @@ _IGNORED = (
 )  # fmt: skip
 """Prefixes of attributes that Python maintains, and that do not affect behavior."""
 
+_ANY_VARIABLE = frozenset({"globals", "eval", "exec", "getattr", "vars", "__dict__"})
+"""Code that has a module and one of these names may read any of its variables."""
+
 
 def fingerprint(value: Any) -> str:
     """Return the digest; raises what pickling raises if a part cannot be inspected."""
     file = io.BytesIO()
-    _Describer(file).dump(value)
+    describer = _Describer(file)
+    describer.dump(value)
+    while unnamed := describer.take_unnamed():
+        describer.dump(unnamed)
     return hashlib.sha256(file.getvalue()).hexdigest()
 
 
@@ -49,6 +55,28 @@ class _Describer(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
     def __init__(self, file: io.BytesIO) -> None:
         super().__init__(file)
         self._seen: dict[int, tuple[int, Any]] = {}
+        self._names = set[str]()  # the globals and attributes that the user's code uses
+        self._homes: dict[str, dict[str, Any]] = {}  # the variables of its modules
+        self._taken = set[tuple[str, str]]()
+
+    def take_unnamed(self) -> list[tuple[str, Any]]:
+        """Return further variables that the code so far may reach through a module.
+
+        A worker gets them if any code finds modules by name, as in ``sys.modules``. It
+        never gets those of a script or a cell in this way.
+        """
+        if not self._names & (variables.SCOPE_LOOKUPS | variables.IMPORTS):
+            return []
+        reads_all = bool(self._names & _ANY_VARIABLE)
+        places = {
+            (home, name)
+            for home, scope in self._homes.items()
+            for name in scope
+            if not name.startswith(_IGNORED) and (reads_all or name in self._names)
+        }
+        new = sorted(places - self._taken)
+        self._taken.update(new)
+        return [(name, self._homes[home][name]) for home, name in new]
 
     def persistent_id(self, value: Any) -> Any:
         if type(value) is str:  # a pickle would show which equal strings are identical
@@ -59,6 +87,8 @@ class _Describer(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
             return [getattr(value, field) for field in (*_CODE_FIELDS, "co_flags")]
         if isinstance(value, (TypeVar, ParamSpec, msgspec.Meta)):
             return [repr(value)]
+        if isinstance(value, ForwardRef):  # it holds all variables of its module
+            return [value.__forward_arg__]
         if isinstance(value, functools.cached_property):
             return [value.func]
         kinds = (type, FunctionType, ModuleType, wrappers.LRU_CACHE_TYPE)
@@ -97,7 +127,7 @@ class _Describer(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
             value.__kwdefaults__,
             value.__closure__,
             vars(value),
-            _globals_of(value),
+            self._globals_of(value),
             [
                 sys.modules[module]
                 for module in modules.imported_by(value)
@@ -105,24 +135,21 @@ class _Describer(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
             ],
         ]
 
-
-def _globals_of(function: FunctionType) -> list[tuple[str, Any]]:
-    """Return the user's variables that a worker's copy of a function can read."""
-    scope = function.__globals__
-    home = str(scope.get("__name__"))
-    if is_library_module(home):
-        return []
-    resolve_lazy_imports(function)
-    if home == "__main__":  # a copy of a cell's function has no other globals
+    def _globals_of(self, function: FunctionType) -> list[tuple[str, Any]]:
+        """Return the user's variables that a function names."""
+        scope = function.__globals__
+        home = str(scope.get("__name__"))
+        if is_library_module(home):
+            return []
+        resolve_lazy_imports(function)
+        used = names_in(function)
+        self._names |= used
         names = set(global_names(function.__code__))
-    else:  # it may also read its module's variables as attributes of that module
-        names = names_in(function)
-    if is_user_module(home):
-        if names & {"globals", "eval", "exec"}:
-            names.update(name for name in scope if not name.startswith(_IGNORED))
-        if names & variables.CLASS_LOOKUPS:
-            names.update(modules.classes_of(home))
-    return [(name, scope[name]) for name in sorted(names & scope.keys())]
+        if is_user_module(home):
+            self._homes[home] = scope
+            if used & variables.CLASS_LOOKUPS:
+                names.update(modules.classes_of(home))
+        return [(name, scope[name]) for name in sorted(names & scope.keys())]
 
 
 def _attributes(owner: Any) -> list[tuple[str, Any]]:

@@ -3,11 +3,11 @@
 from collections.abc import Iterable
 from itertools import pairwise
 from math import ceil, isclose, isfinite, log
-from numbers import Real
 from textwrap import fill
 from typing import TYPE_CHECKING, Any
 
 from p2pkit.core.libraries import load
+from p2pkit.harness.support.validation import is_number
 from p2pkit.view.text import escape_mathtext
 
 if TYPE_CHECKING:
@@ -25,21 +25,26 @@ LOG_RATIO = 30
 """The ratio of the largest to the smallest value from which an axis is logarithmic."""
 
 COLORS = (
-    "#0072b2", "#e69f00", "#009e73", "#cc79a7", "#000000", "#56b4e9", "#d55e00",
-    "#999999",
+    "#0072b2", "#e69f00", "#009e73", "#cc79a7", None, "#56b4e9", "#d55e00", "#999999",
 )  # fmt: skip
-"""Okabe and Ito's colors for color-blind readers, with gray in place of yellow."""
+"""Okabe and Ito's colors for color-blind readers, with gray in place of yellow, and the
+color of the style's text in place of black."""
 
 MARKERS = "os^DvP*X"
 DASHES = ("-", "--", ":", "-.")
+FILLS = ("full", "none", "left", "right", "bottom", "top")
+"""How markers are filled in place of dashes, where no line joins them."""
+
+SHIFT_POINTS = 6
+"""The distance between the points that share a value of a parameter, if it fits."""
 
 LOWER_BOUND = "at least: includes lower bounds"
 FEWER_ROWS = "some calls or runs have no value"
 FEWER_SEEDS = "some seeds have no value"
 ARROW = ((0, 0), (0, 4), (-1, 2.5), (0, 4), (1, 2.5), (0, 4))
 MARKS: dict[str, dict[str, Any]] = {
-    LOWER_BOUND: {"marker": ARROW, "markersize": 24, "color": "black"},
-    FEWER_ROWS: {"marker": "o", "markersize": 11, "color": "black", "mfc": "none"},
+    LOWER_BOUND: {"marker": ARROW, "markersize": 24},
+    FEWER_ROWS: {"marker": "o", "markersize": 11, "mfc": "none"},
     FEWER_SEEDS: {"marker": "x", "markersize": 4, "color": "gray"},
 }
 """How a mean that needs care is marked, by its text in the legend."""
@@ -71,9 +76,12 @@ class Slide:
         self.first = next(iter(self._panels.values()))
         handles, labels = self.first.get_legend_handles_labels()
         self._legend = list(zip(labels, handles, strict=True))
+        self._ink = load("matplotlib", "view").rcParams["text.color"]
+        self._has_parameter = "x_low" not in self._points and not has_curves
+        self._has_categories = self._has_parameter and not _are_numbers(self._points.x)
         self._colors: dict[str, dict[str, Any]] = {}
         self._dashes = {
-            label: _dashes(number)
+            label: _fill(number) if self._has_categories else _dashes(number)
             for number, label in enumerate(self._points.dashes.unique())
         }
         self._choose_colors(first_number=len(self.first.containers))
@@ -83,8 +91,15 @@ class Slide:
         count = first_number + len(labels)
         ramp = load("matplotlib", "view").colormaps["viridis"]
         for number, label in enumerate(labels, first_number):
-            color = COLORS[number] if count <= len(COLORS) else ramp(number / count)
-            style = {"color": color}
+            if count <= len(COLORS):
+                style = {"color": COLORS[number] or self._ink}
+            else:  # without the ends, which vanish on black and on white
+                style = {"color": ramp(0.25 + 0.7 * number / count)}
+            if (
+                not self._has_parameter
+            ):  # none can move aside, so later ones are thinner
+                weight = 1 + (count - 1 - number) / count
+                style |= {"linewidth": 1.5 * weight, "markersize": 5 * weight}
             if not self._has_curves:
                 style["marker"] = MARKERS[number % len(MARKERS)]
             elif len(self._dashes) == 1:  # for gray print
@@ -93,33 +108,56 @@ class Slide:
 
     def draw(self) -> None:
         """Draw the lines, their marks, the labels and the legend."""
-        draw_line = _draw_curve if self._has_curves else _draw_points
-        marks = {}
+        marks: dict[str, Any] = {}
         for (row, y), panel in self._panels.items():
             points = self._means[y]
-            if "x_low" not in points and not self._has_curves:
+            if self._has_categories:
                 width = AXIS_CHARACTERS // _columns_of(panel, self._is_own_figure)
                 points = points.assign(x=_positions(panel, points.x, width))
-            points = points[points.row == row]
-            for _, line in points.groupby(["color", "dashes"], sort=False):
-                draw_line(panel, line.sort_values("x"), self._style_of(line))
-            for text, style in MARKS.items():
-                if text in points and len(
-                    marked := points[points[text]].dropna(subset="y")
-                ):
-                    [marks[text]] = panel.plot(
-                        marked.x, marked.y, ls="", zorder=3, **style
-                    )
-                    panel.set_ymargin(0.1)  # room for an arrow
+            lines = points[points.row == row].groupby(["color", "dashes"], sort=False)
+            shifts = self._shifts(panel, len(lines))
+            for (_, line), shift in zip(lines, shifts, strict=True):
+                earlier = set(panel.get_children())
+                marks |= self._draw_line(panel, line.sort_values("x"))
+                # Afterwards, so that the limits of the axes come from the true values
+                for artist in set(panel.get_children()) - earlier if shift else ():
+                    artist.set_transform(_shifted(panel, shift))
             panel.spines[["top", "right"]].set_visible(False)
         self._label_axes()
         self._add_legend(marks)
+
+    def _shifts(self, panel: Axes, count: int) -> list[float]:
+        """Return by how many points each line moves to the right, to hide no other."""
+        if not self._has_parameter:
+            return [0.0] * count
+        width = panel.bbox.width * 72 / panel.figure.dpi
+        room = 0.6 * width / self._points.x.nunique(dropna=False)
+        step = min(
+            SHIFT_POINTS * (2 if self._has_categories else 1), room / max(count, 1)
+        )
+        first = len(panel.containers) or (1 - count) / 2  # beside an earlier call's
+        shifts = [step * (first + number) for number in range(count)]
+        margin = (max(shifts, default=0) + SHIFT_POINTS) / width
+        panel.set_xmargin(max(panel.get_xmargin(), margin / max(1 - 2 * margin, 0.2)))
+        return shifts
+
+    def _draw_line(self, panel: Axes, line: pd.DataFrame) -> dict[str, Any]:
+        """Draw the means of one design, and return its marks by their text."""
+        draw = _draw_curve if self._has_curves else _draw_points
+        draw(panel, line, self._style_of(line))
+        marks = {}
+        for text, style in MARKS.items():
+            if text in line and len(marked := line[line[text]].dropna(subset="y")):
+                look = {"color": self._ink, "linestyle": "none", "zorder": 3} | style
+                [marks[text]] = panel.plot(marked.x, marked.y, **look)
+                panel.set_ymargin(0.1)  # room for an arrow
+        return marks
 
     def _style_of(self, line: pd.DataFrame) -> dict[str, Any]:
         color = line.color.iloc[0]
         dashes = line.dashes.iloc[0]
         label = escape_mathtext(", ".join(filter(None, [color, dashes])))
-        return {"label": label, "linestyle": self._dashes[dashes]} | self._colors[color]
+        return {"label": label} | self._dashes[dashes] | self._colors[color]
 
     def _label_axes(self) -> None:
         x = escape_mathtext(self._x)
@@ -137,13 +175,12 @@ class Slide:
 
     def _add_legend(self, marks: dict[str, Any]) -> None:
         line = load("matplotlib.lines", "view").Line2D
-        dashes = {
-            label: {"color": "#444444", "linestyle": style}
-            for label, style in self._dashes.items()
-        }
+        plain = {"color": self._ink}
+        if self._has_categories:
+            plain |= {"linestyle": "none", "marker": "o"}
         entries = self._legend + [
-            (escape_mathtext(label), line([], [], **style))
-            for label, style in [*self._colors.items(), *dashes.items()]
+            (escape_mathtext(label), line([], [], **plain | style))
+            for label, style in [*self._colors.items(), *self._dashes.items()]
             if label
         ]
         entries += marks.items()
@@ -174,7 +211,7 @@ class Slide:
         if "x_low" in self._points:
             every_x = [x for points in self._means.values() for x in points.x]
             _scale(self.first, "x", every_x)
-        elif not self._has_curves and _are_numbers(self._points.x):
+        elif self._has_parameter and not self._has_categories:
             _scale_parameter(self.first, sorted(set(self._points.x)))
 
 
@@ -220,15 +257,26 @@ def _legend_columns(labels: tuple[str, ...]) -> int:
     return 1
 
 
-def _dashes(number: int) -> Any:
+def _dashes(number: int) -> dict[str, Any]:
     if number < len(DASHES):
-        return DASHES[number]
+        return {"linestyle": DASHES[number]}
     dots = number - len(DASHES) + 2
-    return 0, (4, 1, *(1, 1) * dots)
+    return {"linestyle": (0, (4, 1, *(1, 1) * dots))}
+
+
+def _fill(number: int) -> dict[str, Any]:
+    size = 6 + 3 * (number // len(FILLS))
+    fillstyle = FILLS[number % len(FILLS)]
+    return {"linestyle": "none", "fillstyle": fillstyle, "markersize": size}
+
+
+def _shifted(panel: Axes, points: float) -> Any:
+    move = load("matplotlib.transforms", "view").ScaledTranslation
+    return panel.transData + move(points / 72, 0, panel.figure.dpi_scale_trans)
 
 
 def _are_numbers(values: Iterable[Any]) -> bool:
-    return all(isinstance(value, Real) and isfinite(value) for value in values)
+    return all(is_number(value) and isfinite(value) for value in values)
 
 
 def _scale(panel: Axes, axis: str, values: Iterable[float]) -> None:
@@ -260,9 +308,7 @@ def _scale_parameter(panel: Axes, values: list[Any]) -> None:
 
 
 def _positions(ax: Axes, values: pd.Series[Any], characters: int) -> Any:
-    """Return axis positions: the values if all are numbers, else category positions."""
-    if _are_numbers(values):
-        return values
+    """Put categories on the x axis, and return their positions."""
     ticks = values.astype(object).where(values.notna(), "not set")
     texts = [escape_mathtext(str(tick)) for tick in ticks]
     axis: Any = ax.xaxis  # matplotlib has no types for these methods
@@ -275,7 +321,9 @@ def _positions(ax: Axes, values: pd.Series[Any], characters: int) -> Any:
     longest_word = max(len(word) for text in texts for word in text.split() or [""])
     if longest_word > width:
         ax.tick_params("x", labelrotation=45)
-    return axis.convert_units(texts)
+    positions = axis.convert_units(texts)
+    ax.update_datalim([(-0.4, 0), (max(positions) + 0.4, 0)], updatey=False)
+    return positions
 
 
 def _draw_points(ax: Axes, points: pd.DataFrame, style: dict[str, Any]) -> None:
@@ -284,7 +332,7 @@ def _draw_points(ax: Axes, points: pd.DataFrame, style: dict[str, Any]) -> None:
 
     x_errors = errors("x") if "x_low" in points else None
     bars: dict[str, Any] = {"capsize": 3, "elinewidth": 0.8, "markersize": 5}
-    ax.errorbar(points.x, points.y, errors("y"), x_errors, **bars, **style)
+    ax.errorbar(points.x, points.y, errors("y"), x_errors, **bars | style)
 
 
 def _draw_curve(ax: Axes, points: pd.DataFrame, style: dict[str, Any]) -> None:

@@ -7,7 +7,13 @@ from p2pkit.core.libraries import load
 from p2pkit.harness.support.validation import require
 from p2pkit.harness.sweeps import panels
 from p2pkit.harness.sweeps.curves import align, is_curve
-from p2pkit.harness.sweeps.summary import as_numbers, parameters_of, summarize
+from p2pkit.harness.sweeps.parameters import (
+    grouped,
+    names_in,
+    parameters_of,
+    with_parameters,
+)
+from p2pkit.harness.sweeps.summary import as_numbers, summarize
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -17,8 +23,11 @@ CONFIDENCE = 0.95
 MAX_ROWS = 4
 """More rows of panels are not readable on a slide."""
 
-EXACT = ("ok", "result", "took_s", "is_lower_bound", "is_estimate")
+EXACT = ("ok", "result", "found", "took_s", "result_s", "is_lower_bound", "is_estimate")
 """The columns of ``cost.calls()`` to which its ``is_lower_bound`` does not apply."""
+
+TEXT = ("string", "categorical")
+"""What pandas calls the content of a column that can only be a parameter."""
 
 
 class Roles(NamedTuple):
@@ -33,14 +42,15 @@ def plot_intervals(
     table: "pd.DataFrame",
     x: str,
     y: str | Sequence[str],
-    by: str | None = None,
+    by: str | Sequence[str] | None = None,
     ax: "Axes | None" = None,
 ) -> "Axes":
     """Plot the means of a `sweep` with their 95% confidence intervals, for a slide.
 
     An axis is logarithmic if its values span orders of magnitude. The interval of a
     measurement without negative values ends at zero. A mean is marked if some of its
-    rows have no value, or have a true ``is_lower_bound``.
+    rows have no value, or have a true ``is_lower_bound``. The points at one value of a
+    parameter are drawn side by side, and joined only if its values are numbers.
 
     Parameters
     ----------
@@ -49,7 +59,7 @@ def plot_intervals(
     x : str
         One of these:
 
-        - A parameter.
+        - A parameter, or a column of text.
         - A measurement that advances within a run, such as time. Each combination of
           parameters is a curve with a band. Between its rows, a run's latest value
           holds.
@@ -57,10 +67,11 @@ def plot_intervals(
           a point, and each value of `by` a line.
     y : str or list of str
         A measurement, or a list of them with a panel for each.
-    by : str, optional
-        The parameter that chooses the color; by default the first that varies. Other
-        parameters that vary choose the dashes. If `y` is a list, the first of them
-        with at most four values gives rows of panels instead.
+    by : str or list of str, optional
+        Columns that count as parameters, as in `intervals`. The first chooses the
+        color; by default the first parameter that varies does. Others that vary choose
+        the dashes. If `y` is a list, the first of them with at most four values gives
+        rows of panels instead.
     ax : matplotlib.axes.Axes, optional
         Where to draw one measurement. Its scales stay as they are.
 
@@ -69,8 +80,14 @@ def plot_intervals(
     matplotlib.axes.Axes
         The first panel. Its ``figure`` has 1280 x 720 pixels.
     """
+    stated = names_in(by)
+    is_text = (
+        x in table and load("pandas", "view").api.types.infer_dtype(table[x]) in TEXT
+    )
+    table, rates = as_numbers(
+        with_parameters(table, [*stated, x] if is_text else stated, x)
+    )
     names = parameters_of(table)
-    table, rates = as_numbers(table)
     numbers = table.iloc[:, len(names) + 1 :].select_dtypes("number")
     measured = list(numbers.columns)
     is_list = not isinstance(y, str) and hasattr(y, "__iter__")
@@ -78,12 +95,11 @@ def plot_intervals(
     is_known = bool(ys) and all(name in measured for name in ys)
     require(is_known, f"y must be one of {measured}, or a list of them", y)
     require(x in names + measured, f"x must be one of {names + measured}", x)
-    require(by in [*names, None], f"by must be one of {names}", by)
     require(ax is None or len(ys) == 1, "with ax=, y must be one measurement", y)
 
     has_curves = x not in names and x not in ys and is_curve(table, names, x)
     others = [name for name in names if name != x] if x in names or has_curves else []
-    roles = _roles(table, others, by, has_rows=is_list and ax is None)
+    roles = _roles(table, others, stated, has_rows=is_list and ax is None)
     means_of = _curves if has_curves else _points
     means = {name: means_of(table, rates, roles, x, name) for name in ys}
     slide = panels.Slide(means, x, ax, has_curves=has_curves)
@@ -94,13 +110,13 @@ def plot_intervals(
 
 
 def _roles(
-    table: pd.DataFrame, others: list[str], by: str | None, *, has_rows: bool
+    table: pd.DataFrame, others: list[str], by: list[str], *, has_rows: bool
 ) -> Roles:
-    """Give a role to `by`, and to those of the `others` that vary."""
+    """Give a role to the first of `by`, and to those of the `others` that vary."""
     varying = [name for name in others if table[name].nunique(dropna=False) > 1]
-    color = [by] if by else varying[:1]
+    color = (by or varying)[:1]
     # A setting that has one value for each color is part of that design.
-    designs = table.groupby(color or (lambda _: 0), dropna=False, sort=False)
+    designs = grouped(table, color)
     rest = [name for name in varying if designs[name].nunique(dropna=False).max() > 1]
     fit_in_rows = [
         name

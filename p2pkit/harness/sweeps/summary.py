@@ -1,30 +1,53 @@
 """Confidence intervals over the seeds of a sweep."""
 
+from collections.abc import Sequence
 from decimal import Decimal
+from math import nan
 from numbers import Real
 from typing import TYPE_CHECKING, Any
 
 from p2pkit.core.libraries import load
 from p2pkit.harness.support.statistics import wilson
 from p2pkit.harness.support.validation import require
+from p2pkit.harness.sweeps.parameters import (
+    grouped,
+    names_in,
+    parameters_of,
+    with_parameters,
+)
 
 if TYPE_CHECKING:
     import pandas as pd
 
 
-def intervals(table: "pd.DataFrame", confidence: float = 0.95) -> "pd.DataFrame":
+def intervals(
+    table: "pd.DataFrame",
+    confidence: float = 0.95,
+    *,
+    by: str | Sequence[str] | None = None,
+) -> "pd.DataFrame":
     """Return the mean and confidence interval of each measurement of a `sweep`.
 
-    Columns that are not numbers, such as text or durations, are left out.
-    There is a row for each combination of the parameters, which are the columns before
-    ``seed``. A measurement ``x`` gives ``x``, ``x_low``, ``x_high`` and ``x_seeds``,
-    the number of seeds that have a value. The interval is Student's t over seeds: rows
-    of one run are not independent, so they are averaged first. One seed gives none.
+    There is a row for each combination of the parameters: the columns before ``seed``,
+    and those that `by` names, such as the label of tables that ``pd.concat`` has
+    joined. Columns that are not numbers, such as text or durations, are left out.
+
+    A measurement ``x`` gives ``x``, ``x_low``, ``x_high`` and ``x_seeds``, the number
+    of seeds that have a value. The interval is Student's t over seeds: rows of one run
+    are not independent, so they are averaged first. One seed gives none.
+
     A measurement that is never anything but 0 or 1, or true or false, is a success
-    rate. It has Wilson's interval where each seed has one outcome.
+    rate. It has Wilson's interval, for a sample size between the number of seeds and
+    that of rows: the more the seeds differ, the smaller. Failures that are confined to
+    rare seeds show only if one of these has run.
+
+    Raises
+    ------
+    LabError
+        If the table joins several sweeps, and `by` does not name their label.
     """
     require(0 < confidence < 1, "confidence must be between 0 and 1", confidence)
-    table, rates = as_numbers(table)
+    table, rates = as_numbers(with_parameters(table, names_in(by)))
     return summarize(table, rates, confidence)
 
 
@@ -45,9 +68,9 @@ def summarize(table: pd.DataFrame, rates: set[str], confidence: float) -> pd.Dat
     """Return `intervals` for the result of `as_numbers`."""
     names = parameters_of(table)
     student = load("scipy.stats", "view").t
-    runs = table.groupby([*names, "seed"], dropna=False, sort=False)
+    runs = grouped(table, [*names, "seed"])
     means = runs.mean(numeric_only=True).reset_index()
-    points = means.groupby(names or (lambda _: 0), dropna=False, sort=False)
+    points = grouped(means, names)
     columns: dict[str, Any] = {}
     for name in means.columns[len(names) + 1 :]:
         taken = {f"{name}_{end}" for end in ("low", "high", "seeds")} & set(means)
@@ -57,21 +80,40 @@ def summarize(table: pd.DataFrame, rates: set[str], confidence: float) -> pd.Dat
         half = points[name].sem() * student.ppf((1 + confidence) / 2, count - 1)
         low, high = mean - half, mean + half
         if name in rates:
-            low, high = low.clip(lower=0), high.clip(upper=1)
-            for index, seeds in enumerate(
-                points[name].agg(lambda column: list(column.dropna()))
-            ):
-                if seeds and set(seeds) <= {0, 1}:
-                    ends = wilson(int(sum(seeds)), len(seeds), confidence)
-                    low.iloc[index], high.iloc[index] = ends
+            outcomes = runs[name].count().reset_index(drop=True)
+            sizes = _sample_sizes(means[name], outcomes, points.ngroup(), confidence)
+            ends = [
+                wilson(rate * size, size, confidence) if size >= 1 else (nan, nan)
+                for rate, size in zip(mean, sizes, strict=True)
+            ]
+            low = mean.clip(upper=[end for end, _ in ends])  # despite rounding
+            high = mean.clip(lower=[end for _, end in ends])
         columns |= {name: mean, f"{name}_low": low, f"{name}_high": high}
         columns[f"{name}_seeds"] = count
     summary: pd.DataFrame = load("pandas", "view").DataFrame(columns)
     return summary.reset_index(drop=not names)
 
 
-def parameters_of(table: pd.DataFrame) -> list[str]:
-    """Return the names of a sweep's parameters."""
-    columns = list(table.columns)
-    require("seed" in columns, "the table must have a column seed", columns)
-    return columns[: columns.index("seed")]
+def _sample_sizes(
+    rates: pd.Series[float],
+    outcomes: pd.Series[int],
+    points: pd.Series[int],
+    confidence: float,
+) -> pd.Series[float]:
+    """Return for each point how many independent outcomes its runs are worth.
+
+    This is Korn and Graubard's effective sample size. The series have an item for each
+    run: its success rate, its number of outcomes, and the number of its point.
+    """
+    by_point = rates.groupby(points)
+    seeds = by_point.count()
+    rate = by_point.mean()
+    # Each seed has the same weight, so one with few outcomes counts against the others.
+    most = seeds**2 / (1 / outcomes.where(outcomes > 0)).groupby(points).sum()
+    size = (rate * (1 - rate) / by_point.sem() ** 2).fillna(most).clip(upper=most)
+    # The variance is itself an estimate from few seeds.
+    quantile = load("scipy.stats", "view").t.ppf
+    level = (1 + confidence) / 2
+    size *= (quantile(level, most - 1) / quantile(level, seeds - 1)) ** 2
+    sizes: pd.Series[float] = size.fillna(seeds).clip(lower=seeds)
+    return sizes

@@ -4,6 +4,7 @@ A local worker forks for each cell, which takes milliseconds. A Dask worker has 
 and modules of earlier sweeps, so it starts a new interpreter.
 """
 
+import gc
 import importlib
 import os
 import pickle
@@ -22,6 +23,7 @@ from typing import Any
 from p2pkit.cluster.options import is_in_sweep
 from p2pkit.cluster.processes.descriptors import detach_stdin
 from p2pkit.core import ClusterError
+from p2pkit.core.driver import infrequent_gc
 from p2pkit.core.libraries import load
 from p2pkit.harness.support.worker_processes import map_parallel
 from p2pkit.harness.sweeps.cache import (
@@ -31,17 +33,22 @@ from p2pkit.harness.sweeps.cache import (
 )
 from p2pkit.harness.sweeps.cells import Cell, as_rows
 from p2pkit.harness.sweeps.warning_log import WarningLog
-from p2pkit.pickling import random_state
+from p2pkit.introspection.user_code import variables_of
+from p2pkit.pickling import library_state, patches, random_state
 from p2pkit.pickling.modules import library_advice
 from p2pkit.pickling.packing import (
     Packer,
     pack_for_parent,
     unpack,
 )
+from p2pkit.protocols.registry import protocol_packages
 from p2pkit.runtime.input_log import InputLog
 
 PRELOADED = ("p2pkit", "numpy", "pandas", "scipy", "networkx")
 """Packages that a worker imports once a cell has, which saves the next ones time."""
+
+_SPAWNED_CODE = f"import gc; gc.disable(); import {__name__} as m; m._spawned_main()"
+"""Imports make many objects and no garbage, so the collector waits until they end."""
 
 NOT_LOADED = "cannot load the function"
 
@@ -74,7 +81,7 @@ def run_cells(
         reason = f"the sweep cannot be sent to its worker processes: {error}"
         raise ClusterError(reason + library_advice()) from error
     if client is None:
-        run = partial(_run_forked, work)
+        run = partial(_run_locally, work, is_cached)
         results = map_parallel(run, packed, workers, hash_seed=0, packer=packer)
     else:
         results = _map_dask(client, work, packed)
@@ -95,8 +102,11 @@ def run_cells(
         yield from ((key, lost) for key in left)
 
 
-def _run(work: bytes, packed: bytes) -> bytes:
-    """Run a cell in this process; return its pickled `Outcome`."""
+def _run(work: bytes, packed: bytes, package: str) -> bytes:
+    """Run a cell in this process; return its pickled `Outcome`.
+
+    `package` is the `package_digest`, if the process that started this one has it.
+    """
     import random  # noqa: TID251  # seeded below, for the user's function
 
     import numpy.random
@@ -120,7 +130,9 @@ def _run(work: bytes, packed: bytes) -> bytes:
         rows = as_rows(function(**cell), cell)
         if has_many_seeds and any(has_drawn() for has_drawn in checks):
             return _failure(SHARED_GENERATOR, *warned)
-        read = *log.close(), package_digest()
+        if not is_cached:
+            return pack_for_parent(Outcome(rows, "", warnings=tuple(warned)))
+        read = *log.close(), package or package_digest()
         outcome = Outcome(rows, "", *read, tuple(warned), used_libraries())
         return pack_for_parent(outcome)
     except BaseException as error:  # noqa: BLE001  # reported with the cell
@@ -157,59 +169,78 @@ def _death(status: int | None) -> bytes:
     return _failure(f"its process died with status {status}: a crash, or out of memory")
 
 
-def _run_forked(work: bytes, packed: bytes) -> bytes:
-    if not hasattr(os, "fork"):
-        return _run_spawned(work, packed)
-    package_digest()  # once for all cells
+def _run_locally(work: bytes, is_cached: bool, packed: bytes) -> bytes:
+    package = package_digest() if is_cached else ""  # once for all cells
+    run = _run_forked if hasattr(os, "fork") else _run_spawned
+    return run(work, packed, package)
+
+
+def _run_forked(work: bytes, packed: bytes, package: str) -> bytes:
+    importlib.import_module("numpy.random")  # every cell seeds it
+    gc.freeze()  # a collection in the fork would copy all memory that it inspects
     context = get_context("fork")
     reader, writer = context.Pipe(duplex=False)
-    child = context.Process(target=_forked_main, args=(work, packed, writer))
+    child = context.Process(target=_forked_main, args=(writer, work, packed, package))
     child.start()
     writer.close()
     try:
-        data, modules = reader.recv()
+        data, modules, sources = reader.recv()
     except EOFError:
         child.join()
         return _death(child.exitcode)
     child.kill()  # threads that the function left running would keep it alive
     child.join()
-    for name in modules:
-        if name.partition(".")[0] in PRELOADED and name not in sys.modules:
-            importlib.import_module(name)
+    _preload(modules, sources)
     return bytes(data)
 
 
-def _forked_main(work: bytes, packed: bytes, writer: Connection) -> None:
+def _preload(modules: list[str], sources: list[str]) -> None:
+    """Do once in the worker what a cell had to do, and what runs none of its code."""
+    library_state.parse_files(sources)
+    new = [name for name in modules if name.partition(".")[0] in PRELOADED]
+    for name in new:
+        importlib.import_module(name)
+    if new:
+        patches.libraries()  # which remembers whose each file is
+        protocol_packages()
+
+
+def _forked_main(writer: Connection, work: bytes, packed: bytes, package: str) -> None:
     _exit_after(parent_process().join)  # type: ignore[union-attr]
-    data = _run(work, packed)
+    inherited = set(sys.modules)
+    data = _run(work, packed, package)
     if sys.stdout is not None:
         sys.stdout.flush()
-    modules = [k for k, v in list(sys.modules.items()) if getattr(v, "__file__", None)]
-    writer.send((data, modules))
+    new = (name for name in list(sys.modules) if name not in inherited)
+    modules = [name for name in new if variables_of(name).get("__file__")]
+    writer.send((data, modules, library_state.parsed_files()))
 
 
 def _exit_after(wait: Callable[[], object]) -> None:
     Thread(target=lambda: (wait(), os._exit(1)), daemon=True).start()
 
 
-def _run_spawned(work: bytes, packed: bytes) -> bytes:
-    command = [sys.executable, "-P", "-c", f"import {__name__} as m; m._spawned_main()"]
+def _run_spawned(work: bytes, packed: bytes, package: str = "") -> bytes:
+    command = [sys.executable, "-P", "-c", _SPAWNED_CODE]
     env = {"PYTHONHASHSEED": "0", "PYTHONPATH": os.pathsep.join(sys.path)}
     pipe = subprocess.PIPE
     with subprocess.Popen(command, 0, None, pipe, pipe, env=os.environ | env) as child:
         assert child.stdin is not None
         assert child.stdout is not None
         with open(child.stdin.fileno(), "wb", closefd=False) as file:
-            pickle.dump((work, packed), file)
+            pickle.dump((work, packed, package), file)
         return child.stdout.read() or _death(child.wait())
 
 
+@infrequent_gc()
 def _spawned_main() -> None:
+    gc.freeze()
+    gc.enable()
     with open(os.dup(1), "wb") as results:
         os.dup2(2, 1)  # what the function prints is not a result
-        work, packed = pickle.load(sys.stdin.buffer)
+        work, packed, package = pickle.load(sys.stdin.buffer)
         _exit_after(partial(os.read, detach_stdin(), 1))
-        results.write(_run(work, packed))
+        results.write(_run(work, packed, package))
     if sys.stdout is not None:
         sys.stdout.flush()
     os._exit(0)

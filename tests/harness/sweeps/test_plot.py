@@ -6,6 +6,7 @@ import numpy as np
 import pandas as pd
 import pytest
 from matplotlib import pyplot
+from matplotlib.colors import to_rgb
 from matplotlib.figure import Figure
 
 from p2pkit.core import LabError
@@ -129,6 +130,43 @@ def test_a_second_call_on_the_same_axes_adds_colors_and_keeps_the_legend():
     assert len({line.get_color() for line in lines_of(ax).values()}) == 4
     assert [t.get_text() for t in ax.get_legend().get_texts()] == ["theory", *DESIGNS]
     assert ax.get_xscale() == "linear"
+
+
+def test_categories_are_not_joined_and_a_further_parameter_fills_the_markers():
+    panel = plot_intervals(comparison(), "design", "hops", by="nodes")
+
+    lines = lines_of(panel).values()
+
+    assert {line.get_linestyle() for line in lines} == {"None"}
+    assert len({(line.get_color(), line.get_fillstyle()) for line in lines}) == 6
+
+
+@pytest.mark.parametrize("x", ["nodes", "carrier"])
+def test_equal_designs_lie_side_by_side_with_their_bars(x):
+    table = comparison(carrier=["virtual", "real"]).assign(hops=lambda rows: rows.seed)
+    panel = plot_intervals(table[["design", x, "seed", "hops"]], x, "hops")
+    panel.figure.draw_without_rendering()
+
+    places = []
+    for line, _, [bars] in panel.containers:
+        points = line.get_transform().transform(line.get_xydata())
+        bar = bars.get_transform().transform(bars.get_segments()[0])
+        assert bar[0, 0] == pytest.approx(points[0, 0])
+        assert all(panel.bbox.contains(*point) for point in points)
+        places.append(points[0, 0])
+
+    assert np.diff(places).min() > 10
+
+
+@pytest.mark.parametrize("count", [8, 11])
+def test_all_lines_and_marks_stand_out_in_the_dark_style(count):
+    table = comparison(list(map(str, range(count)))).assign(is_lower_bound=True)
+
+    with pyplot.style.context("dark_background"):
+        panel = plot_intervals(table, "nodes", "hops")
+
+    for line in *panel.lines, *panel.get_legend().get_lines():
+        assert max(to_rgb(line.get_color())) > 0.5
 
 
 @pytest.mark.parametrize("y", [[], ["hops", "hosp"], "design", None])

@@ -7,6 +7,7 @@ import signal
 import sys
 import threading
 from pathlib import Path
+from types import ModuleType
 
 import networkx as nx
 import numpy as np
@@ -217,6 +218,88 @@ def test_fingerprint_has_what_a_function_reads_through_its_module(
     del sys.modules["swept_self"]
 
     assert after != before
+
+
+def test_fingerprint_does_not_take_attributes_for_globals_of_a_module(
+    tmp_path, monkeypatch
+):
+    (tmp_path / "swept_table.py").write_text("def run(node): return node.table")
+    monkeypatch.syspath_prepend(tmp_path)
+    module = importlib.import_module("swept_table")
+    before = fingerprint(module.run)
+
+    module.table = threading.Lock()
+    after = fingerprint(module.run)
+    del sys.modules["swept_table"]
+
+    assert after == before
+
+
+def test_fingerprint_of_a_dataclass_that_names_itself_lacks_other_variables():
+    run = notebook("""
+from dataclasses import dataclass
+@dataclass
+class Tree:
+    left: Tree | None = None
+    children: list[Tree] = ()
+def run(seed): return Tree()
+""")
+    before = fingerprint(run)
+
+    run.__globals__["table"] = threading.Lock()
+
+    assert fingerprint(run) == before
+
+
+INDIRECT_READS = """
+import importlib, sys
+RATE = 1
+def module(): return sys.modules[__name__]
+def by_import():
+    import __main__
+    return __main__.RATE
+READS = {
+    "modules": lambda: sys.modules[__name__].RATE,
+    "helper": lambda: module().RATE,
+    "import": by_import,
+    "import_module": lambda: importlib.import_module(__name__).RATE,
+    "getattr": lambda: getattr(module(), "RATE"),
+    "globals": lambda: globals()["RATE"],
+    "eval": lambda: eval("RATE"),
+}
+def reader(read):
+    def run(seed):
+        try:
+            return read()
+        except AttributeError, LookupError, NameError:
+            return -1
+    return run
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("home", ["__main__", "swept_rate"])
+def test_a_variable_that_reaches_a_cell_indirectly_is_in_its_fingerprint(
+    home, tmp_path, monkeypatch
+):
+    file = tmp_path / "swept_rate.py"
+    file.write_text(INDIRECT_READS)
+    module = ModuleType(home)
+    module.__file__ = str(file)
+    monkeypatch.setitem(sys.modules, home, module)
+    exec(compile(INDIRECT_READS, file, "exec"), vars(module))
+    runs = [module.reader(read) for read in module.READS.values()]
+    before = list(map(fingerprint, runs))
+
+    module.RATE = 2
+    table = sweep(lambda seed, way: runs[way](seed), {"way": range(7)}, 1, workers=1)
+
+    has_changed = [
+        fingerprint(run) != old for run, old in zip(runs, before, strict=True)
+    ]
+    for value, is_new in zip(table.result, has_changed, strict=True):
+        assert value == -1 or (value == 2 and is_new)
+    assert (2 in set(table.result)) == (home != "__main__")
 
 
 @pytest.mark.parametrize("ok", [False, True])
@@ -503,15 +586,6 @@ def test_a_success_rate_has_wilsons_interval(dtype):
     assert found == pytest.approx(expected, abs=1e-4)
     bars = np.array(ax.containers[0].lines[2][0].get_segments())
     assert bars[:, :, 1] == pytest.approx(expected[[1, 2, 0]], abs=1e-4)
-
-
-def test_the_interval_of_many_outcomes_per_run_is_wide_and_at_most_1():
-    rows = [(k, s, n >= k * s) for k in (0, 1) for s in range(3) for n in range(50)]
-
-    found = intervals(pd.DataFrame(rows, columns=["k", "seed", "ok"]))
-
-    assert found.ok_low[0] < 0.5 < 0.9 < found.ok_low[1]
-    assert list(found.ok_high) == [1, 1]
 
 
 @pytest.mark.parametrize("dtype", [bool, int, float, "Int64"])

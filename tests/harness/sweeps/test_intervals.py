@@ -1,0 +1,159 @@
+"""Intervals of success rates, and of tables that pandas has joined, sorted or saved."""
+
+from io import StringIO
+from itertools import product
+
+import numpy as np
+import pandas as pd
+import pytest
+from matplotlib.figure import Figure
+
+from p2pkit.core import LabError
+from p2pkit.harness import intervals, plot_intervals
+
+
+def outcomes(seeds, calls, failures):
+    """Return a point for each count of failures, which are dealt out or gathered."""
+    rows = [
+        (way, count, seed, rank >= count)
+        for count, seed, call in product(failures, range(seeds), range(calls))
+        for way, rank in [("even", call * seeds + seed), ("heap", seed * calls + call)]
+    ]
+    return pd.DataFrame(rows, columns=["way", "failures", "seed", "ok"])
+
+
+@pytest.mark.parametrize("seeds", [1, 2, 3, 10])
+def test_more_successes_give_no_clearly_lower_bound(seeds):
+    summary = intervals(outcomes(seeds, 50, range(25)))
+
+    for _, points in summary.groupby("way"):
+        assert (points.ok_low - points.ok_low.cummin()).max() < 0.02
+    assert summary.ok.between(summary.ok_low, summary.ok_high).all()
+    assert summary.ok_high.max() == 1
+
+
+def test_many_successes_in_each_seed_give_a_narrow_interval():
+    table = outcomes(10, 200, [0, 1]).query("way == 'even'")
+
+    assert list(intervals(table).ok_low) == pytest.approx([0.997, 0.997], abs=0.001)
+
+
+def test_a_curve_of_a_rate_has_the_intervals_of_its_points():
+    table = outcomes(4, 30, [0, 9, 40]).query("way == 'even'")
+    over_time = table[["seed", "failures", "ok"]]
+
+    ax = plot_intervals(over_time, "failures", "ok", ax=Figure().subplots())
+
+    band = ax.collections[0].get_paths()[0].vertices[:, 1]
+    assert band.min() == pytest.approx(intervals(table).ok_low.min())
+
+
+@pytest.mark.parametrize("spread", [1e6, 5])  # seeds that are alike, and that differ
+def test_the_interval_of_a_rate_covers_the_true_rate(spread):
+    rng = np.random.default_rng(1)
+    chances = rng.beta(0.8 * spread, 0.2 * spread, (300, 10, 1))
+    successes = rng.random((300, 10, 20)) < chances
+    repeat, seed, _ = np.indices(successes.shape).reshape(3, -1)
+
+    summary = intervals(pd.DataFrame({"n": repeat, "seed": seed, "ok": successes.flat}))
+
+    # 0.95, less four standard errors
+    assert ((summary.ok_low <= 0.8) & (summary.ok_high >= 0.8)).mean() > 0.9
+
+
+def swept(messages, calls, seeds=range(3), sizes=(8, 16)):
+    """Return a sweep's table, with a mean of `messages` plus the size."""
+    rows = [
+        (nodes, seed, f"n{call}", messages + nodes + seed % 3 - 1, seed > call)
+        for nodes, seed, call in product(sizes, seeds, range(calls))
+    ]
+    return pd.DataFrame(rows, columns=["nodes", "seed", "node", "messages", "ok"])
+
+
+def via_csv(table, **options):
+    return pd.read_csv(StringIO(table.to_csv(**options)))
+
+
+HABITS = {
+    "as it is": lambda table: table,
+    "CSV": via_csv,
+    "CSV twice": lambda table: via_csv(via_csv(table)),
+    "CSV without index": lambda table: via_csv(table, index=False),
+    "reset": lambda table: table.reset_index(),
+    "reset twice": lambda table: table.reset_index().reset_index(),
+    "sorted by size": lambda table: table.sort_values(["nodes", "seed"]),
+    "sorted by node": lambda table: table.sort_values("node"),
+    "shuffled": lambda table: table.sample(frac=1, random_state=1),
+    "shuffled and saved": lambda table: via_csv(table.sample(frac=1, random_state=1)),
+}
+
+
+@pytest.mark.parametrize("habit", HABITS)
+@pytest.mark.parametrize(("calls", "seeds"), [(1, 3), (2, 3), (2, 1)])
+def test_a_saved_or_sorted_table_has_the_same_intervals(habit, calls, seeds):
+    table = swept(10, calls, range(seeds))
+
+    summary = intervals(HABITS[habit](table)).sort_values("nodes", ignore_index=True)
+
+    pd.testing.assert_frame_equal(summary, intervals(table))
+
+
+@pytest.mark.parametrize("habit", HABITS)
+@pytest.mark.parametrize("ignore_index", [False, True])
+@pytest.mark.parametrize(("labels", "calls"), [("ab", 1), ("ab", 2), ((3, 5), 2)])
+def test_joined_tables_need_their_label_named(habit, ignore_index, labels, calls):
+    first, second = labels
+    parts = [swept(150, calls).assign(k=first), swept(10, calls).assign(k=second)]
+    table = HABITS[habit](pd.concat(parts, ignore_index=ignore_index))
+
+    with pytest.raises(LabError, match="by='k'"):
+        intervals(table)
+    means = intervals(table, by="k").set_index(["k", "nodes"]).messages
+
+    assert [means[first, 8], means[second, 16]] == [158, 26]
+
+
+@pytest.mark.parametrize(
+    "other", [swept(10, 3), swept(10, 2, range(6, 9)), swept(10, 2, sizes=(16, 32))]
+)
+def test_joined_tables_may_differ_in_calls_seeds_and_sizes(other):
+    table = pd.concat([swept(150, 2).assign(design="a"), other.assign(design="b")])
+
+    with pytest.raises(LabError, match="by='design'"):
+        plot_intervals(table, "nodes", "messages")
+    ax = plot_intervals(table, "nodes", "messages", "design", Figure().subplots())
+
+    assert list(ax.containers[0].lines[0].get_ydata()) == [158, 166]
+
+
+def test_each_label_of_joined_tables_must_be_named():
+    designs = product("ab", (3, 5))
+    table = pd.concat(swept(k, 1).assign(design=name, k=k) for name, k in designs)
+
+    with pytest.raises(LabError, match=r"by=\['design', 'k'\]"):
+        intervals(table, by="design")
+    assert list(intervals(table, by=["design", "k"]).messages) == [11, 19, 13, 21] * 2
+
+
+@pytest.mark.parametrize("habit", ["as it is", "CSV", "reset"])
+@pytest.mark.parametrize(
+    ("keys", "names"), [("ab", ["design"]), ("ab", None), ((3, 5), None)]
+)
+def test_the_keys_of_joined_tables_are_a_parameter(habit, keys, names):
+    table = pd.concat([swept(150, 2), swept(10, 2)], keys=list(keys), names=names)
+
+    assert list(intervals(HABITS[habit](table)).messages) == [158, 166, 18, 26]
+
+
+@pytest.mark.parametrize("calls", [1, 2])
+@pytest.mark.parametrize("seeds", [[range(3), range(3, 6)], [[0], [1], [2]]])
+def test_more_seeds_of_one_design_can_be_joined(calls, seeds):
+    table = pd.concat(swept(10, calls, some) for some in seeds)
+
+    assert list(intervals(table).messages) == [18, 26]
+
+
+def test_a_parameter_may_be_named_index():
+    table = swept(10, 2).rename(columns={"nodes": "index"})
+
+    assert list(intervals(via_csv(table)).messages) == [18, 26]
