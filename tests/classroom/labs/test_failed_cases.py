@@ -204,8 +204,8 @@ def test_a_rare_repair_is_shown_its_digests_and_no_hint_about_want() -> None:
     failed = [one for one in verdict.findings if not one.holds]
     [sent] = [one for one in verdict.events if "node -> " in one]
     assert "Digest(" in sent
-    assert failed[0].measured.startswith("1 digest in 4 periods")
-    assert all("each period" in x.hint or "every period" in x.hint for x in failed)
+    assert failed[0].measured.startswith("in 4 periods it sent 1 digest")
+    assert not any(x.hint for x in failed)
 
 
 def test_a_student_may_name_attributes_like_those_of_the_base_class() -> None:
@@ -237,7 +237,7 @@ def test_a_ping_that_follows_its_pong_is_reported() -> None:
     answered = "self.ctx.emit(Answered(number, tries))\n"
     lab = edited("lab0_wire", "pinger", f"{answered}                return\n", answered)
 
-    assert "then: Ping(number=6" in report_of(lab, "2.2")
+    assert "it sent Ping(number=6" in report_of(lab, "2.2")
 
 
 def test_a_requirement_that_builds_on_a_failed_one_is_not_shown_as_met() -> None:

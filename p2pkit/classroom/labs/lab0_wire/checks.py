@@ -2,12 +2,10 @@
 
 from collections.abc import Mapping
 from functools import partial
+from math import ceil
 from typing import Any
 
-from p2pkit.classroom.labs._advice import (
-    SOCKETS_ADVICE,
-    first_advice_only,
-)
+from p2pkit.classroom.labs._advice import SOCKETS_ADVICE, first_advice_only, only_if
 from p2pkit.classroom.labs._deadlines import (
     MAX_LATE_SHARE,
     is_on_schedule,
@@ -20,6 +18,7 @@ from p2pkit.classroom.labs.check import Case, check, deduction, essential, exact
 from p2pkit.classroom.labs.evidence import seen_in, worst
 from p2pkit.classroom.labs.lab0_wire import wire
 from p2pkit.core.driver import seeded
+from p2pkit.core.value_text import counted
 from p2pkit.faults import Constant, Link
 from p2pkit.harness import (
     Act,
@@ -38,13 +37,19 @@ from p2pkit.harness import (
     play_whole,
     shown,
 )
+from p2pkit.harness.scenarios.comparison import (
+    Text,
+    compare,
+    returns,
+    sends,
+)
 
 PINGER_DEPS = ("Pinger", "tick")
 
 COST_BANDS = Bands(((1.0, 1.0), (1.5, 0.5), (3.0, 0.2)), floor=1.0)
 OWN_RUN_LOSS = 0.3
 LATE_CLOCK = 40
-_TRIES_ADVICE = "report the number of the try that was answered"
+_TRIES_RULE = "a pong is reported once, with the number of the try that was answered"
 REPORT_CLAIM = "a pong to the first or the last try is reported in time, with its tries"
 ANSWERED_MARGIN = 0.25
 """Allowed shortfall from the expected share of answered pings: four standard deviations
@@ -60,17 +65,10 @@ def encodes_message(subject: Subject, case: Case) -> Verdict:
     findings = []
     for kind in (wire.Ping, wire.Pong):
         message = kind(rng.randrange(2**16), rng.randrange(100))
-        data = subject.call("to_wire", message)
-        right = wire.CODEC.encode(message)
-        findings.append(
-            ask(
-                f"`to_wire` gives the bytes of {shown(message)}",
-                data == right,
-                f"{len(right)} bytes, {right.hex()}",
-                data.hex() if isinstance(data, bytes) else repr(data),
-                "let the codec encode the message",
-            )
-        )
+        claim = f"`to_wire` gives the bytes of {shown(message)}"
+        cases = [(message, wire.CODEC.encode(message))]
+        rule = "the codec defines the bytes of a message"
+        findings.append(returns(claim, subject, "to_wire", cases, rule))
     return Verdict(tuple(findings), case.seed)
 
 
@@ -80,19 +78,13 @@ def encodes_message(subject: Subject, case: Case) -> Verdict:
 )  # fmt: skip
 def ticks_clock(subject: Subject, case: Case) -> Verdict:
     rng = seeded(case.seed, "clocks")
-    right = []
-    detail = ""
-    pairs = [(rng.randrange(50), rng.randrange(50)) for _ in range(20)]
-    for own, received in (0, 0), (7, 7), (7, 0), (0, 7), *pairs:
-        answer = subject.call("tick", own, received)
-        right.append(answer == max(own, received) + 1)
-        if not right[-1]:
-            detail = f"tick({own}, {received}) gave {answer!r}"
-    finding = Finding(
+    pairs = [(0, 0), (7, 7), (7, 0), (0, 7)]
+    pairs += [(rng.randrange(50), rng.randrange(50)) for _ in range(20)]
+    finding = returns(
         "`tick` is later than both clocks, by one",
-        float(all(right)),
-        "tick(3, 7) is 8, tick(9, 7) is 10",
-        detail or f"correct in {len(right)} cases",
+        subject,
+        "tick",
+        [(own, received, max(own, received) + 1) for own, received in pairs],
         "continue from the larger of the two clocks, and add one",
     )
     return Verdict((finding,), case.seed)
@@ -102,14 +94,13 @@ def ticks_clock(subject: Subject, case: Case) -> Verdict:
 def answers_ping(subject: Subject, case: Case) -> Verdict:
     node = _single_node(subject, case)
     sent = node.hear(2, wire.Ping(77, 5))
-    finding = ask(
+    finding = sends(
         "a ping gets a pong with the same number, sent to its sender",
-        [(packet.to, getattr(packet.message, "number", None)) for packet in sent]
+        sent,
+        "Pong(number=77) to neighbor 2, and nothing else",
+        holds=[(packet.to, getattr(packet.message, "number", None)) for packet in sent]
         == [(node.neighbors[2], 77)]
         and isinstance(sent[0].message, wire.Pong),
-        "Pong(number=77) to neighbor 2, and nothing else",
-        listed(sent, node),
-        "return a Pong with the number of the ping",
     )
     findings = finding, _check_more_pongs(subject, case)
     return Verdict(findings, case.seed, node.last_events())
@@ -121,14 +112,16 @@ def _check_more_pongs(subject: Subject, case: Case) -> Finding:
     pings = (2, 77), (2, 78), (3, 77), (2, 77)
     replies = [node.hear(peer, wire.Ping(number, 5)) for peer, number in pings]
     numbers = [[pong.message.number for pong in sent] for sent in replies]
-    finding = ask(
+    right = [[number] for _, number in pings]
+    wrong = min(range(len(pings)), key=lambda i: numbers[i] == right[i])
+    finding = sends(
         "so does every later ping, also a repeated one",
-        numbers == [[number] for _, number in pings] or numbers[0] != [77],
-        "one Pong for each of 77, 78, 77 and 77",
-        numbers,
-        "answer from the ping alone: its earlier pong may have been lost",
+        replies[wrong],
+        f"one Pong(number={pings[wrong][1]})",
+        "every ping is answered: an earlier pong may have been lost",
+        holds=numbers == right or numbers[0] != [77],
     )
-    return seen_in(node, deduction(finding))
+    return deduction(finding)
 
 
 @check(
@@ -151,38 +144,31 @@ def retransmits(subject: Subject, case: Case) -> Verdict:
     more = other.hear(1, wire.Pong(6, 9))
     more += other.hear(1, wire.Pong(6, 9))  # a duplicate
     more += other.wait(config.timeout_s * 10)
-    advice = "report the pong once, and make no further try"
-    match other.ctx.events:
-        case [wire.Answered(number=6)] if not more:
-            advice = _TRIES_ADVICE
+    answer_ends = "an answer ends it, and is reported once"
+    if more:
+        ended = sends(answer_ends, more, [], "no try follows a pong", 2.0)
+    else:
+        events = other.ctx.events
+        right = [wire.Answered(6, 2)]
+        what = "after a pong at 1.5 timeouts, it had emitted"
+        ended = compare(answer_ends, what, events, right, _TRIES_RULE, 2.0)
     findings = (
         Finding(
             "a ping is sent at once, and retransmitted after each timeout",
             (bool(later) + (len(at_once) == 1 and len(later) == config.tries - 1)) / 2,
-            f"1 ping, and {config.tries - 1} more",
-            f"{len(at_once)}, and {len(later)} more",
+            f"1 ping at once, and {config.tries - 1} later",
+            f"at once: {listed(at_once, node)}; later: {listed(later, node)}",
             "after each timeout ask again, `self.config.tries` times in all",
             2.0,
         ),
         _check_schedule(subject, case),
-        ask(
+        compare(
             "after the last try it reports GaveUp, and ignores a late pong",
-            silent == [wire.GaveUp(5)],
-            "one GaveUp(5)",
+            "it emitted",
             silent,
-            "when the tries are used up, report it",
+            [wire.GaveUp(5)],
         ),
-        seen_in(
-            other,
-            ask(
-                "an answer ends it, and is reported once",
-                not more and other.ctx.events == [wire.Answered(6, 2)],
-                "one Answered(6, tries=2), then no message",
-                f"{other.ctx.events}, then: {listed(more, other)}",
-                advice if later else "",
-                2.0,
-            ),
-        ),
+        seen_in(other, ended),
         _check_later_pings(subject, case),
     )
     graded = essential(first_advice_only(findings), 0)
@@ -207,13 +193,9 @@ def _check_report(subject: Subject, case: Case, tries: int) -> Finding:
     node.wait(sent_s + timeout_s / 2 - node.ctx.now_s)
     node.hear(1, wire.Pong(5, 9))
     wait_longer(node, (0.5 + MAX_LATE_SHARE) * timeout_s)
-    finding = ask(
-        REPORT_CLAIM,
-        node.ctx.events == [wire.Answered(5, tries)],
-        f"one Answered(5, tries={tries})",
-        node.ctx.events or "no event yet",
-        _TRIES_ADVICE if node.ctx.events else "report a pong when it arrives",
-    )
+    what = f"after a pong to try {tries}, it had emitted"
+    right = [wire.Answered(5, tries)]
+    finding = compare(REPORT_CLAIM, what, node.ctx.events, right, _TRIES_RULE)
     return seen_in(node, finding)
 
 
@@ -233,9 +215,7 @@ def _check_schedule(subject: Subject, case: Case) -> Finding:
         not tries or (is_timely and peers == ["neighbor 3"]),
         f"tries to neighbor 3 and then GaveUp, {timeout_s:g} s apart",
         f"tries to {', '.join(peers)}; they and the event came at {shown_s} s",
-        "does the ping go to `self.contacts[place]`?"
-        if is_timely
-        else "does each try wait for `self.config.timeout_s`?",
+        "each try goes to `self.contacts[place]`, and waits `self.config.timeout_s`",
         2.0,
     )
     return seen_in(node, deduction(finding))
@@ -263,12 +243,12 @@ def _check_later_pings(subject: Subject, case: Case) -> Finding:
         for number, ping in _PINGS.items()
     }
     number = min(_PINGS, key=lambda number: together[number] == alone[number])
-    finding = ask(
+    finding = compare(
         "a ping is not affected by the pings before it and beside it",
-        together == alone,
-        f"for ping {number}, as on a new node: {alone[number]}",
-        "the same" if together == alone else together[number],
-        "keep what belongs to one ping in local variables, or by its number",
+        f"among other pings, ping {number} was",
+        Text(together[number]),
+        Text(alone[number]),
+        "each ping has its own tries and its own end, as on a new node",
         2.0,
     )
     return seen_in(node, deduction(finding))
@@ -295,7 +275,8 @@ def _outcomes(node: OneNode, case: Case, plan: _Plan) -> dict[int, str]:
         copies = [(ping.to, ping.message.number) for ping in sent].count(wanted)
         ends = [event for event in events if event.number == number]
         # A ping that is never given up has more copies the longer the run lasts.
-        outcomes[number] = f"sent {min(copies, config.tries + 1)} times, then {ends}"
+        times = counted(min(copies, config.tries + 1), "time")
+        outcomes[number] = f"sent {times}, then {ends}"
     return outcomes
 
 
@@ -307,23 +288,21 @@ def keeps_causal_order(subject: Subject, case: Case) -> Verdict:
     protocol = subject.protocol("Pinger", wire.SPEC)
     run = play_whole(protocol, _all_ping(case, case.seed))
     latest = dict.fromkeys(run.names, 0)
-    right = []
-    detail = ""
+    mistakes = []
     for entry in run.journal.entries:
         clock = getattr(entry.message, "clock", 0)
-        if entry.way == "sent":
-            right.append(clock > latest[entry.node])
-            if not right[-1] and not detail:
-                detail = f"{entry} was sent when {latest[entry.node]} had been seen"
+        if entry.way == "sent" and clock <= latest[entry.node]:
+            mistakes.append(f"{entry} was sent when {latest[entry.node]} had been seen")
         latest[entry.node] = max(latest[entry.node], clock)
-    finding = Finding(
+    finding = ask(
         "each message has a higher Lamport clock than all that the node sent or "
         "received before",
-        float(bool(right) and all(right)),
+        not mistakes,
         "a clock that grows, on every message",
-        detail or f"correct in {len(right)} messages",
+        mistakes[0] if mistakes else "",
         "tick with the received clock, and tick again before sending",
     )
+    finding = only_if(run.journal.count("sent"), "no message was sent", finding)
     rules = _check_pong_clock(subject, case), _check_retry_clock(subject, case)
     repeatable = deduction(same_contents(protocol, run))  # the questions need this
     return verdict_on(run, [finding, *rules, repeatable], _picture(run))
@@ -334,15 +313,15 @@ def _check_retry_clock(subject: Subject, case: Case) -> Finding:
     node.ask("ping", 1, 5)
     sent = node.wait(1.5 * _config(case).timeout_s)
     clocks = [ping.message.clock for ping in sent]
-    finding = ask(
+    finding = sends(
         "a retransmission has a higher clock too",
-        clocks == sorted(set(clocks)),
+        sent,
         "a clock that grows with each try",
-        clocks,
-        "tick, and make a new Ping, for each try",
+        "each try is a new Ping, after a tick",
         0.25,
+        holds=clocks == sorted(set(clocks)),
     )
-    return seen_in(node, deduction(finding))
+    return deduction(finding)
 
 
 def _check_pong_clock(subject: Subject, case: Case) -> Finding:
@@ -363,8 +342,8 @@ def _check_pong_clock(subject: Subject, case: Case) -> Finding:
         "the clock of a pong counts too",
         after_pong > LATE_CLOCK or after_ping <= LATE_CLOCK,
         f"a clock above {LATE_CLOCK} on the next ping",
-        after_pong,
-        "a pong is the result of ask: tick with its clock there",
+        f"after a pong with a clock of {LATE_CLOCK}, its highest was {after_pong}",
+        "a node ticks with the clock of each pong that `ask` returns",
     )
     return seen_in(node, deduction(finding))
 
@@ -384,7 +363,7 @@ def message_cost(subject: Subject, case: Case) -> Verdict:
         share if done == len(scenario.acts) else 0.0,
         f"{due} messages for {len(scenario.acts)} pings",
         f"{run.journal.messages_sent} messages, {done} pings answered",
-        "does an answer end the tries?",
+        "a ping is answered, and its answer ends the tries",
     )
     return verdict_on(run, [finding])
 
@@ -414,15 +393,16 @@ def survives_loss(subject: Subject, case: Case) -> Verdict:
             "each ping ends, and once",
             set(ends) == {1},
             f"{total} ends for {total} pings",
-            f"{ends.count(1)} ended once, {ends.count(0)} never",
+            f"{ends.count(1)} ended once, {ends.count(0)} never, "
+            f"{sum(count > 1 for count in ends)} several times",
             "emit Answered or GaveUp once for each ping",
         ),
         ask(
             "most pings are eventually answered",
             answered >= least * total,
-            f"at least {least:.0%}",
-            f"{answered / total:.0%}",
-            "is a lost ping sent `self.config.tries` times in all?",
+            f"at least {ceil(least * total)}",
+            f"{answered} of {total} pings",
+            "an unanswered ping is sent `self.config.tries` times in all",
         ),
     )
     return verdict_on(run, essential(findings, 0), _picture(run))
