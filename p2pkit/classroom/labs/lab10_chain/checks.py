@@ -4,6 +4,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from itertools import pairwise
 
+from p2pkit.classroom.labs._advice import only_if
 from p2pkit.classroom.labs._repeatable import same_contents
 from p2pkit.classroom.labs._runs import also_visible, on_sockets, verdict_on
 from p2pkit.classroom.labs.check import Case, check, deduction, essential, exact
@@ -27,19 +28,47 @@ from p2pkit.harness import (
     ask,
     play_whole,
 )
+from p2pkit.harness.scenarios.comparison import (
+    Call,
+    Text,
+    abridged,
+    calls_of,
+    compare_calls,
+)
+from p2pkit.harness.scenarios.mock_neighbors import Sent
 
 # Checks 1.1 and 1.2: Merkle proofs.
 
 
-PROOF_HINTS = {
-    "a valid proof is accepted": "at an odd index the sibling is on the left",
+PROOF_RULES = {
+    "a valid proof is accepted":
+        "the sibling is on the left at an odd index, which halves with each level",
     "a proof with a wrong leaf, sibling, index or root is rejected":
-        "compare the hash that you reach with the root",
+        "the hash that the proof leads to must equal the root",
     "an index outside the tree is rejected, also a negative one":
-        "which index is left when you have reached the root?",
+        "n siblings prove an index from 0 to 2**n - 1",
     "a tree of one leaf has an empty proof, for index 0 alone":
-        "without siblings, the leaf must be the root",
+        "without siblings, the leaf must be the root, and the index 0",
 }  # fmt: skip
+
+
+class _Hash(bytes):
+    """A hash, which a report shows by its first bytes."""
+
+    def __repr__(self) -> str:
+        return f"<{self[:3].hex()}>"
+
+
+def _short(value: object) -> object:
+    """Return an equal value whose hashes are shown briefly."""
+    if type(value) is list:
+        return [*map(_short, value)]
+    return _Hash(value) if type(value) is bytes and len(value) == 32 else value
+
+
+def _shortened(call: Call) -> Call:
+    args = tuple(map(_short, call.args))
+    return Call(call.name, args, _short(call.result), _short(call.expected))
 
 
 def _proofs(
@@ -61,22 +90,17 @@ def _proofs(
 )  # fmt: skip
 @also_visible("with 37 leaves", leaves=37)
 def makes_proof(subject: Subject, case: Case) -> Verdict:
-    def tree_of(count: int, hint: str) -> Finding:
-        wrong = [
-            index
-            for leaves, index, path, _ in _proofs(case, count)
-            if subject.call("make_proof", leaves, index) not in (path, tuple(path))
-        ]
-        came = f"other lists for leaves {brief(wrong)}" if wrong else ""
-        claim = f"each leaf of a tree of {count} has its proof"
-        return ask(claim, not wrong, "the siblings, lowest first", came, hint)
+    def tree_of(count: int, rule: str) -> Finding:
+        return compare_calls(
+            f"each leaf of a tree of {count} has its proof",
+            _proof_calls(subject, [x[:3] for x in _proofs(case, count)]),
+            rule,
+            same=lambda result, path: result in (path, tuple(path)),
+        )
 
     findings = (
-        tree_of(8, "nodes pair up from the left, and each pair has one parent"),
-        tree_of(
-            case["leaves"],
-            "is the last node of an odd level its own sibling, on all levels?",
-        ),
+        tree_of(8, "a proof lists the siblings, lowest first; pairs start at the left"),
+        tree_of(case["leaves"], "the last node of an odd level is its own sibling"),
         apart(
             "each leaf of a tree of 1 has its proof",
             lambda: tree_of(1, "a single leaf is the root: its proof is []"),
@@ -86,23 +110,20 @@ def makes_proof(subject: Subject, case: Case) -> Verdict:
     return Verdict(essential(findings, 0), case.seed)
 
 
+def _proof_calls(subject: Subject, cases: list[tuple[object, ...]]) -> list[Call]:
+    return [*map(_shortened, calls_of(subject, "make_proof", cases))]
+
+
 def _check_second_tree(subject: Subject, case: Case) -> Finding:
     """Ask in turn for proofs in two trees of the same size."""
     other = replace(case, seed=case.seed + 1)
     pairs = zip(_proofs(case, 8), _proofs(other, 8), strict=True)
-    right = [
-        [subject.call("make_proof", x, index) == path for x, index, path, _ in pair]
-        for pair in pairs
-    ]
-    in_first, in_second = map(sum, zip(*right, strict=True))
-    finding = ask(
-        "a second tree of the same size has its own proofs",
-        in_second == 8 or in_first < 8,
-        "8 right proofs",
-        f"{in_second} right proofs",
-        "is a level of a tree kept from one call to the next?",
-    )
-    return deduction(finding)
+    calls = _proof_calls(subject, [proof[:3] for pair in pairs for proof in pair])
+    claim = "a second tree of the same size has its own proofs"
+    if not compare_calls(claim, calls[::2]).holds:  # another finding reports that
+        return deduction(ask(claim, True))
+    rule = "a proof depends only on the arguments of its call"
+    return deduction(compare_calls(claim, calls[1::2], rule))
 
 
 @check(
@@ -111,7 +132,7 @@ def _check_second_tree(subject: Subject, case: Case) -> Finding:
 )  # fmt: skip
 @also_visible("with 37 leaves", leaves=37)
 def verifies_proof(subject: Subject, case: Case) -> Verdict:
-    valid, forged, outside, alone = PROOF_HINTS
+    valid, forged, outside, alone = PROOF_RULES
     tried: list[tuple[str, bool, tuple[bytes, int, list[bytes], bytes]]] = []
     for leaves, index, path, root in _proofs(case, case["leaves"]):
         leaf = leaves[index]
@@ -131,25 +152,23 @@ def verifies_proof(subject: Subject, case: Case) -> Verdict:
             (alone, False, (leaf, 1, [], leaf)),
         ]
     seeded(case.seed, "order").shuffle(tried)  # the order gives no answer away
-    wrong = dict.fromkeys(PROOF_HINTS, "")
+    calls: dict[str, list[Call]] = {claim: [] for claim in PROOF_RULES}
     for claim, is_valid, (leaf, index, path, root) in tried:
-        call = f"index {index} with {len(path)} siblings"
         try:
-            accepts = subject.call("check_proof", leaf, index, [*path], root)
-            if bool(accepts) != is_valid:
-                wrong[claim] = f"{not is_valid} for {call}"
+            result = subject.call("check_proof", leaf, index, [*path], root)
         except StudentError as error:
             if claim == valid:
                 raise
-            wrong[claim] = f"{error}, for {call}"
-    hints = dict(PROOF_HINTS)
-    if wrong[valid]:
-        hints[forged] = ""  # the wrong order of siblings accepts a wrong index too
-    if wrong[alone].startswith("True"):
-        hints[alone] = hints[outside]
+            result = Text(f"no result: {error}")
+        args = leaf, index, path, root
+        calls[claim].append(_shortened(Call("check_proof", args, result, is_valid)))
+
+    def agrees(result: object, is_valid: bool) -> bool:
+        return not isinstance(result, Text) and bool(result) == is_valid
+
     findings = [
-        ask(claim, not wrong[claim], "no wrong result", wrong[claim], hint)
-        for claim, hint in hints.items()
+        compare_calls(claim, calls[claim], rule, same=agrees)
+        for claim, rule in PROOF_RULES.items()
     ]
     return Verdict(essential(findings, 0, 1), case.seed)
 
@@ -162,12 +181,15 @@ class BranchTester:
 
     def __init__(self, subject: Subject, name: str, case: Case) -> None:
         kind = subject.protocol(name, wire.SPEC)
+        self.name = name
         self.rng = seeded(case.seed, "blocks")
         self.node = OneNode(kind, wire.Config(), neighbors=2, seed=case.seed)
         self.unit = self.rng.randint(2, 99)
         # Versions of a block among which its id is chosen; only fork choice has ties.
         self.candidates = 31 if name == "Follower" else 1
         self.ids = [wire.GENESIS]
+        self.branches: list[list[wire.Block]] = [[]]  # that end in those blocks
+        self.tip = 0  # an index of both lists
         spent = (10, 0, 11), (1,), (2,)  # coin 0 is neither first nor last in its block
         moved = [self.moves_tip(n, 2, *coins) for n, coins in enumerate(spent)]
         self.follows_chain = all(moved)
@@ -185,19 +207,49 @@ class BranchTester:
         # Middle, high and low ids take turns, so that no tie-break by id goes unseen.
         blocks.sort(key=lambda candidate: candidate.id)
         block = blocks[(self.candidates // 2, -1, 0)[len(self.ids) % 3]]
+        moves = wire.Have(block.id) in [x.message for x in self._send(parent, block)]
+        if moves:
+            self.tip = len(self.ids) - 1
+        return moves
+
+    def _send(self, parent: int, block: wire.Block) -> Sent:
         self.ids.append(block.id)
-        return wire.Have(block.id) in [
-            packet.message for packet in self.node.hear(0, block)
-        ]
+        self.branches.append([*self.branches[parent], block])
+        return self.node.hear(0, block)
+
+    def _branch_text(self, number: int) -> str:
+        branch = self.branches[number]
+        text = (
+            f"a branch of length {len(branch)} with work {sum(x.work for x in branch)}"
+        )
+        coins = [[payment.coin for payment in block.payments] for block in branch]
+        if self.name == "Follower" or not coins:
+            return text
+        return f"{text} that spends the coins {abridged(coins[:-1])}, then {coins[-1]}"
+
+    def decides(
+        self, claim: str, offers: list[tuple[BlockArgs, bool]], rule: str
+    ) -> Finding:
+        """Send blocks, each with whether it wins; show the first wrong decision."""
+        for args, wins in offers:
+            tip = self.tip
+            if self.moves_tip(*args) != wins:
+                actions = "its tip stays", "its tip moves"
+                measured = (
+                    f"it is on {self._branch_text(tip)}; given the last block of "
+                    f"{self._branch_text(-1)}, {actions[not wins]}"
+                )
+                finding = ask(claim, False, actions[wins], measured, rule)
+                return seen_in(self.node, finding)
+        return ask(claim, True)
 
     def grow(self, parent: int, coins: range) -> None:
         """Send a branch on top of block `parent`, with a block of work 1 per coin."""
         for coin in coins:
             payment = wire.Payment(self.unit + coin, "shop")
             block = wire.Block(self.ids[parent], self.unit, (payment,))
-            parent = len(self.ids)
-            self.ids.append(block.id)
-            self.node.hear(0, block)
+            self._send(parent, block)
+            parent = len(self.ids) - 1
 
 
 _LONG_BRANCH = {"Follower": 32, "Auditor": 105}
@@ -224,21 +276,6 @@ _REORGANIZATIONS: dict[str, list[tuple[BlockArgs, bool]]] = {
 """By class, blocks on two branches that overtake each other, and if each wins."""
 
 
-def _check_reorganizations(tester: BranchTester, name: str) -> Finding:
-    offers = _REORGANIZATIONS[name]
-    moves = ["stays", "moves"]
-    right = ", ".join(moves[is_winner] for _, is_winner in offers)
-    came = ", ".join(moves[tester.moves_tip(*block)] for block, _ in offers)
-    finding = ask(
-        "it still decides right after several reorganizations",
-        came == right,
-        right,
-        came,
-        "does a decision depend on an earlier tip, and not on the branches alone?",
-    )
-    return seen_in(tester.node, deduction(finding))
-
-
 def _check_long_branch(tester: BranchTester, name: str) -> Finding:
     """Offer blocks whose fate depends on all of a long branch beside the tip."""
     length = _LONG_BRANCH[name]
@@ -248,25 +285,16 @@ def _check_long_branch(tester: BranchTester, name: str) -> Finding:
     tester.grow(0, coins)
     end = len(tester.ids) - 1
     tester.node._begin_case()
-    losers: list[tuple[BlockArgs, str]]
     if name == "Follower":
         claim = f"a branch of {length} blocks wins with more work, and in no tie"
-        losers = [((end, 1), "a tie")] * _TIES
-        hint = "do all blocks of a branch count, and does every tie end the same way?"
+        losers: list[BlockArgs] = [(end, 1)] * _TIES
+        rule = "all blocks of a branch count, and in every tie the tip stays"
     else:
         claim = f"a coin is still spent up to {length} blocks later"
-        losers = [
-            ((end, 2, coins[-depth]), f"a coin that was spent {depth} blocks earlier")
-            for depth in (10, length // 2, length)
-        ]
-        hint = "does it look at all ancestors, back to the first block?"
-    moves = (f"it moves for {what}" for x, what in losers if tester.moves_tip(*x))
-    mistake = next(moves, "")
-    if not mistake and not tester.moves_tip(end, 2, 7):
-        mistake = "it stays for a valid branch with more work"
-    expected = "it moves only for a valid branch with more work"
-    finding = ask(claim, not mistake, expected, mistake, hint)
-    return seen_in(tester.node, deduction(finding))
+        losers = [(end, 2, coins[-depth]) for depth in (10, length // 2, length)]
+        rule = "the payments of all ancestors count, back to the first block"
+    offers = [*((loser, False) for loser in losers), ((end, 2, 7), True)]
+    return deduction(tester.decides(claim, offers, rule))
 
 
 def _check_tip_choices(
@@ -277,21 +305,23 @@ def _check_tip_choices(
     The first sequence tests the key idea of the exercise.
     """
     findings = []
-    nodes = [BranchTester(subject, name, case) for _ in tried]
-    for tester, (claim, offers, hint) in zip(nodes, tried, strict=True):
-        right = ", ".join(["stays"] * (len(offers) - 1) + ["moves"])
-        came = ", ".join(
-            "moves" if tester.moves_tip(*offer) else "stays" for offer in offers
+    testers = [BranchTester(subject, name, case) for _ in tried]
+    for tester, (claim, blocks, rule) in zip(testers, tried, strict=True):
+        offers = [(block, n == len(blocks)) for n, block in enumerate(blocks, 1)]
+        finding = tester.decides(claim, offers, rule)
+        reason = "its tip does not follow a plain chain of three valid blocks"
+        finding = only_if(tester.follows_chain, reason, finding)
+        findings.append(seen_in(tester.node, finding))
+    if all(finding.holds for finding in findings):  # or it would repeat a failure
+        finding = BranchTester(subject, name, case).decides(
+            "it still decides right after several reorganizations",
+            _REORGANIZATIONS[name],
+            "a decision depends on the branches and the tip, not on earlier tips",
         )
-        if not tester.follows_chain:
-            came = "it does not follow a plain chain"
-            hint = "does it move to a valid block that extends its tip?"
-        findings.append(ask(claim, came == right, right, came, hint))
-    worst = min(range(len(tried)), key=lambda place: findings[place].share)
-    for later_test in _check_reorganizations, _check_long_branch:
-        if all(finding.holds for finding in findings):  # or it would repeat a failure
-            findings.append(later_test(BranchTester(subject, name, case), name))
-    return Verdict(essential(findings, 0), case.seed, nodes[worst].node.last_events())
+        findings.append(deduction(finding))
+    if all(finding.holds for finding in findings):
+        findings.append(_check_long_branch(BranchTester(subject, name, case), name))
+    return Verdict(essential(findings, 0), case.seed, testers[0].node.last_events())
 
 
 @check(
@@ -306,7 +336,7 @@ def chooses_most_work(subject: Subject, case: Case) -> Verdict:
         (
             "a short branch wins once it has more work",
             [(0, 5), (4, 2)],
-            "add up the work of all blocks of each branch",
+            "the work of a branch is the sum over its blocks",
         ),
         (
             "in a tie the first stays, until the other grows",
@@ -316,7 +346,7 @@ def chooses_most_work(subject: Subject, case: Case) -> Verdict:
         (
             "a long branch wins only when it has more work",
             [(0, 1), (4, 1), (5, 1), (6, 1), (7, 3)],
-            "cheap blocks are easy to make",
+            "the work of a branch counts, and not its length",
         ),
     )
 
@@ -333,12 +363,12 @@ def rejects_double_spend(subject: Subject, case: Case) -> Verdict:
         (
             "a coin that the parent spent is rejected",
             [(3, 9, 2), (3, 9, 7)],
-            "compare coins, not payments: a double spend has another recipient",
+            "a coin is spent once on a branch, whoever receives it",
         ),
         (
             "so is one spent long ago",
             [(3, 9, 7, 0), (3, 9, 7)],
-            "look at all payments of all the block's ancestors",
+            "all payments of all the block's ancestors count",
         ),
         (
             "no block spends a coin twice",
@@ -431,7 +461,7 @@ def _check_agreement(run: Run, *more: Finding) -> Verdict:
         there == nodes and spent <= 1,
         f"{nodes} nodes there, one payment at most",
         f"{there} nodes there, payments: {spent}",
-        "do 2.1 and 3.1 pass in full?",
+        "each node follows the valid branch with the most work, as in 2.1 and 3.1",
     )
     return verdict_on(run, [finding, *more])
 
@@ -449,16 +479,26 @@ def heals_partition(subject: Subject, case: Case) -> Verdict:
 SHORT_CHAINS = 20
 
 
-def _locator(subject: Subject, top: int) -> tuple[list[int], bool]:
-    """Return the student's block locator for a height, and whether it is valid."""
+def _locator(subject: Subject, top: int) -> tuple[list[int], str]:
+    """Return the student's block locator for a height, and its first flaw, if any."""
     heights = subject.call("sketch", top)
     if not isinstance(heights, list) or {type(height) for height in heights} != {int}:
         reason = f"sketch({top}) must return a list of heights, not {brief(heights)}"
         raise LabError(reason)
-    # The worst fork undoes the block at `upper`: all above `lower` is sent then.
-    return heights, (heights[0], heights[-1]) == (top, 0) and all(
-        0 < upper - lower <= top - upper + 2 for upper, lower in pairwise(heights)
-    )
+    if (heights[0], heights[-1]) != (top, 0):
+        return (
+            heights,
+            f"it goes from {heights[0]} to {heights[-1]}, not from {top} to 0",
+        )
+    for upper, lower in pairwise(heights):
+        # The worst fork undoes the block at `upper`: all above `lower` is sent then.
+        widest = top - upper + 2
+        if not 0 < upper - lower <= widest:
+            return (
+                heights,
+                f"after {upper} it must go down by 1 to {widest}, not to {lower}",
+            )
+    return heights, ""
 
 
 @check(
@@ -468,23 +508,17 @@ def _locator(subject: Subject, top: int) -> tuple[list[int], bool]:
 @also_visible("with 80,000 blocks", height=80_000)
 def builds_locator(subject: Subject, case: Case) -> Verdict:
     top = case["height"] + case.seed % 100
-    for height in range(1, SHORT_CHAINS):
-        heights, is_sound = _locator(subject, height)
-        if not is_sound:
-            break
-    else:
-        heights, is_sound = _locator(subject, top)
+    height = next((x for x in range(1, SHORT_CHAINS) if _locator(subject, x)[1]), top)
+    heights, flaw = _locator(subject, height)
     bands = Bands(((2.0, 1.0), (4.0, 0.5)), floor=0.0)
     least = top.bit_length()
-    flaw = "" if is_sound else " that break this"
     finding = Finding(
         "from the tip down to 0, and no more blocks come needlessly than were undone",
-        bands.share(len(heights), least) * is_sound,
-        bands.says(least, "heights"),
-        f"{len(heights)} heights{flaw}: {brief(heights)}",
-        "the deeper the fork, the wider a step may be"
-        if is_sound
-        else "end at 0, and let no step be much wider than its distance from the tip",
+        0.0 if flaw else bands.share(len(heights), least),
+        "a locator without that flaw" if flaw else bands.says(least, "heights"),
+        f"sketch({height}) returned {brief(heights)}: "
+        + (flaw or f"{len(heights)} heights"),
+        "a step may be about as wide as its distance from the tip, and no wider",
     )
     return Verdict((finding,), case.seed)
 
