@@ -43,7 +43,7 @@ define_lab(__name__, "{TITLE}")
 
 CHECKS_TEMPLATE = """\
 from p2pkit.classroom.labs.check import check
-from p2pkit.harness import OneNode, ask
+from p2pkit.harness import OneNode, sends
 
 from . import Distance, Query, RingProtocol
 
@@ -52,8 +52,8 @@ from . import Distance, Query, RingProtocol
 def answers(subject, case):
     node = OneNode(subject.protocol("Responder", RingProtocol), node_id=10)
     for key, steps in (13, 3), (5, 11):
-        sent = [reply.message for reply in node.hear(0, Query(key))]
-        yield ask(f"key {key} is {steps} steps from node 10", sent == [Distance(steps)])
+        claim = f"key {key} is {steps} steps from node 10"
+        yield sends(claim, node.hear(0, Query(key)), [(0, Distance(steps))])
 """
 
 TASK = (

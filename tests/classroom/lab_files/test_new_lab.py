@@ -63,6 +63,12 @@ def edit(path: Path, old: str, new: str) -> None:
     path.write_text(text.replace(old, new), "utf-8")
 
 
+def extend(checks: Path, code: str) -> None:
+    """Append code to a new lab's checks, which may use `ask`."""
+    edit(checks, "import OneNode, ", "import OneNode, ask, ")
+    edit(checks, "(steps))])", f"(steps))]){code}")
+
+
 def run_cell(folder: Path, source: str) -> subprocess.CompletedProcess[str]:
     command = [sys.executable, "-c", source]
     return subprocess.run(
@@ -84,7 +90,7 @@ def test_the_page_begins_with_the_lab_that_new_writes(tmp_path: Path) -> None:
 def test_the_sandbox_returns_a_late_result_and_holds_no_checks(tmp_path: Path) -> None:
     folder = new_lab(Course(tmp_path / "labs"), SLUG)
     edit(folder / SLUG / "__init__.py", "\ndefine_lab(", BASE_METHOD)
-    edit(folder / CHECKS, "(steps)])", f"(steps)]){WAITING_FINDINGS}")
+    extend(folder / CHECKS, WAITING_FINDINGS)
     notebook = nbformat.read(folder / NOTEBOOK, 4)
     notebook.cells[2].source += WAITING_METHOD + HAS_CHECKS
     (tmp_path / "in/ada").mkdir(parents=True)
@@ -137,7 +143,7 @@ def test_the_pages_check_with_loss_requires_retries(tmp_path: Path) -> None:
     declaration = BASE_METHOD.replace("locate", "survey")
     edit(package / "__init__.py", "\ndefine_lab(", declaration)
     example = blocks_of_the_page("python")[3]
-    edit(package / "checks.py", "(steps)])\n", f"(steps)])\n{example}")
+    edit(package / "checks.py", "(steps))])\n", f"(steps))])\n{example}")
     setup, exercise = nbformat.read(package.parent / NOTEBOOK, 4).cells[1:3]
     checks = "for TRIES in 1, 30: print(lab.check('2.1'))"
     program = "\n".join([setup.source, exercise.source, SURVEYOR, checks])
@@ -158,8 +164,12 @@ def test_a_handout_without_its_folder_says_where_to_put_it(tmp_path: Path) -> No
 @pytest.mark.slow
 def test_verify_remarks_on_untrue_reports_and_passes(tmp_path: Path) -> None:
     folder = new_lab(Course(tmp_path / "labs"), SLUG)
-    details = ', "1 reply", f"{len(sent)} reply", "is `Responder` right?"'
-    edit(folder / CHECKS, "(steps)])", f"(steps)]{details})")
+    by_hand = """
+        sent = [reply.message for reply in node.hear(0, Query(key))]
+        hint = "is `Responder` right?"
+        holds = sent == [Distance(steps)]
+        yield ask(claim, holds, "1 reply", f"{len(sent)} reply", hint)"""
+    extend(folder / CHECKS, by_hand)
     edit(folder / CHECKS, '"Responder")', '("Responder", "clockwise"))')
 
     verified = run_p2pkit(tmp_path, "labs", "verify")
@@ -274,7 +284,7 @@ def test_a_check_gets_tuples_from_the_sandbox_and_expects_anything(
         "    def neighbor(self):\n        raise NotImplementedError\n\n\ndefine_lab("
     )
     edit(folder / SLUG / "__init__.py", "\ndefine_lab(", declared)
-    edit(folder / CHECKS, "(steps)])", f"(steps)]){TYPED_CHECK}")
+    extend(folder / CHECKS, TYPED_CHECK)
     notebook = nbformat.read(folder / NOTEBOOK, 4)
     notebook.cells[2].source += TYPED_ANSWER
     (tmp_path / "in/ada").mkdir(parents=True)
@@ -288,7 +298,7 @@ def test_a_check_gets_tuples_from_the_sandbox_and_expects_anything(
 @pytest.mark.slow
 def test_verify_names_the_line_that_yields_no_finding(tmp_path: Path) -> None:
     folder = new_lab(Course(tmp_path / "labs"), SLUG)
-    edit(folder / CHECKS, "yield ask(", "yield (")
+    edit(folder / CHECKS, "yield sends(", "yield (")
 
     printed = run_p2pkit(tmp_path, "labs", "verify", "--no-mutants").stdout
 
