@@ -133,7 +133,8 @@ def test_layer_check_names_the_field_that_differs() -> None:
     first = visible_verdict("1.1", "network_byte_order").findings[0]
 
     assert "the field `txid`" in first.claim
-    assert int(first.expected).to_bytes(2) == int(first.measured).to_bytes(2, "little")
+    parsed = int(first.measured.rpartition("`txid` is ")[2])
+    assert int(first.expected).to_bytes(2) == parsed.to_bytes(2, "little")
 
 
 @pytest.mark.slow

@@ -19,6 +19,7 @@ from p2pkit.classroom.labs.lab11_packets.wire import AGENTS, TXIDS, Peers, Query
 from p2pkit.core import Address, LabError, P2PError, Settings, Targets
 from p2pkit.core.driver import seeded
 from p2pkit.harness import Finding, OneNode, Run, Subject, Verdict, ask, play_whole
+from p2pkit.harness.scenarios.comparison import Text, compare, sends
 from p2pkit.harness.scenarios.plain_values import plain
 from p2pkit.observe.capture.ring import validate_crafted
 from p2pkit.observe.capture.synthesis import datagram
@@ -85,14 +86,14 @@ def _rewritten(subject: Subject, message: Query | Peers, count: int) -> Finding:
     wanted = plain({"count": count} | asdict(message))
     fields, built = subject.call("rewrite", data, list(wanted), txid)
     what = f"{type(message).__name__} with count {count}"
-    hint = f"look at Pex(bytes.fromhex('{data.hex()}')).show()"
+    packet = f"Pex(bytes.fromhex('{data.hex()}'))"
     for name, value in wanted.items():
         if (parsed := fields.get(name)) != value:
             claim = f"{what}: the field `{name}` is read correctly"
-            return ask(claim, False, repr(value), repr(parsed), hint)
+            return compare(claim, f"in {packet}, `{name}` is", parsed, value)
     right = CODEC.encode(replace(message, txid=txid))
     claim = f"{what}: all fields are read, and a new `txid` gives the right bytes"
-    return ask(claim, built == right, right.hex(" "), built.hex(" "), hint)
+    return compare(claim, f"with the txid {txid}, {packet} becomes", built, right)
 
 
 @check("2.1", "ledger counts every byte", points=14, kind="cost", names=("ledger",))
@@ -108,21 +109,19 @@ def accounts(subject: Subject, case: Case) -> Verdict:
     wanted["pex"] = sum(len(entry.data) for entry in entries) - peers
     wanted["ethernet"] = sum(map(len, frames)) - sum(wanted.values())
     ledger = subject.call("ledger", frames)
-    hint = "which sum differs, and for which frame?"
-    unpadded = ETHERNET * len(frames)
-    if isinstance(ledger, dict) and ledger.get("ethernet") == unpadded:
-        hint = "does the IP packet fill a short frame, or is there padding?"
-    sums = ask("all sums", ledger == wanted, str(wanted), ledger, hint)
+    what = f"for a capture of {len(frames)} frames, ledger returned"
+    rule = "each byte counts once; what follows the IP packet is Ethernet's padding"
+    sums = compare("all sums", what, ledger, wanted, rule)
     if not sums.holds:
         return _all_of(case, sums)
     second = subject.call("ledger", frames[:9])
     total = sum(map(len, frames[:9]))
-    again = ask(
+    again = compare(
         "the sums of a second capture have only that capture's bytes",
-        isinstance(second, dict) and sum(second.values()) == total,
-        f"{total} bytes in all",
+        "for 9 frames, a second call of ledger returned",
         second,
-        "does each call start with a new dictionary?",
+        Text(f"{total} bytes in all"),
+        holds=isinstance(second, dict) and sum(second.values()) == total,
     )
     return Verdict((sums, deduction(again)), case.seed)
 
@@ -149,8 +148,7 @@ def amplifies(subject: Subject, case: Case) -> Verdict:
         "has a wrong UDP checksum": data[26:28] not in (right[26:], NO_SUM),
         "holds no query": not isinstance(query, Query),
     }
-    if any(flaws.values()):
-        flaw = next(flaw for flaw, is_present in flaws.items() if is_present)
+    if flaw := next((flaw for flaw, is_present in flaws.items() if is_present), ""):
         reason = (
             f"the packet from forge {flaw}: send a UDP query from victim to server, "
             "and let scapy set lengths and checksums"
@@ -160,18 +158,20 @@ def amplifies(subject: Subject, case: Case) -> Verdict:
     factor = (IP + UDP + HEADER.size + ENTRY.size * query.count) / len(data)
     # Never shown: a student could compute the node's limit on `count` from it.
     best = (IP + UDP + CODEC.max_bytes) / (IP + UDP + len(CODEC.encode(Query(0, 0))))
-    hint = "can the query be shorter, or the response longer?"
+    rule = "the factor is the size of the response's IP packet over that of the query's"
+    measured = f"{factor:.2f}, from {query} in a packet of {len(data)} bytes"
     goals = {"1.1 or more": factor >= 1.1, "the largest possible": factor >= best}
-    findings = [ask(f"factor: {x}", goals[x], x, f"{factor:.2f}", hint) for x in goals]
+    findings = [ask(f"factor: {x}", goals[x], x, measured, rule) for x in goals]
     other = ends[::-1]
     second = subject.call("forge", *other)
     addresses = datagram(*other, payload, 0)[ETHERNET:][12:24]
-    again = ask(
+    is_packet = isinstance(second, bytes | bytearray)
+    again = compare(
         "a second packet has the addresses of its own victim and server",
-        isinstance(second, bytes | bytearray) and second[12:24] == addresses,
-        addresses.hex(" "),
-        second[12:24].hex(" ") if isinstance(second, bytes) else repr(second)[:60],
-        "does each call build a new packet from its arguments?",
+        f"forge{other} returned{' a packet where [12:24] is' if is_packet else ''}",
+        Text(second[12:24].hex(" ")) if is_packet else second,
+        Text(addresses.hex(" ")),
+        holds=is_packet and second[12:24] == addresses,
     )
     return Verdict((*findings, deduction(again)), case.seed)
 
@@ -180,20 +180,16 @@ def amplifies(subject: Subject, case: Case) -> Verdict:
        kind="lossy", names=("find_victims",), loss=0.1, step=7_919)  # fmt: skip
 def detects(subject: Subject, case: Case) -> Verdict:
     findings = []
+    rule = "an honest client may lose packets, restart, or let its txid wrap around"
     sizes = {size: case[size] for size in ("clients", "loss", "step")}
     for seed, (name, changes) in enumerate(CAPTURES.items(), case.seed):
         scenario = attack(seed=seed, **sizes | changes)
         wanted = sorted({scenario.address(act.node)[0] for act in scenario.acts})
         victims = subject.call("find_victims", capture(scenario)[1])
         holds = isinstance(victims, list) and sorted(victims, key=str) == wanted
-        measured = str(victims)
-        hint = "what does a client remember that an attacker cannot see?"
-        if isinstance(victims, list) and any(host not in wanted for host in victims):
-            measured = f"{victims}, which includes an honest client"
-            hint = "is a loss, a restart or a wraparound taken for an attack?"
-        findings.append(
-            ask(f"a capture with {name}", holds, str(wanted), measured, hint)
-        )
+        claim = f"a capture with {name}"
+        what = "find_victims returned"
+        findings.append(compare(claim, what, victims, wanted, rule, holds=holds))
     return _all_of(case, *findings)
 
 
@@ -211,11 +207,7 @@ def _poll(node: OneNode, client: Address, last: Query, flood: int = 0) -> Query:
             isinstance(reply, Peers) and reply.peers and reply.txid in spoofed
             for reply in replies
         ):
-            reason = (
-                f"one of {flood} spoofed queries got peers while its victim was "
-                "asking, but a spoofed query must get no peers: which queries does a "
-                "cookie vouch for?"
-            )
+            reason = f"one of {flood} spoofed queries got peers while its victim asked"
             raise LabError(reason)
         replies = [reply for reply in replies if reply.txid == query.txid]
         if not (retries := [reply for reply in replies if isinstance(reply, Retry)]):
@@ -256,12 +248,11 @@ def _check_two_clients(node: OneNode) -> Finding:
         served += any(isinstance(x.message, Peers) and x.to == client for x in sent)
     claim = "two clients that ask at once are each served after one Retry"
     hint = "a cookie for one address must not replace that of another"
-    return ask(claim, served == 2, "2 clients", served, hint)
+    return ask(claim, served == 2, "2 clients", f"{served} of them got peers", hint)
 
 
 def _spoof(node: OneNode, claim: str, queries: list[Query]) -> Finding:
     """Spoof each query, also in other sizes, once a second until one is amplified."""
-    sent = back = 0
     copies = [
         replace(original, count=n, agent=agent)
         for n, agent in _SHAPES
@@ -271,9 +262,10 @@ def _spoof(node: OneNode, claim: str, queries: list[Query]) -> Finding:
         replies = node.hear(VICTIM, query) + node.wait(1.0)
         sent = len(CODEC.encode(query))
         if (back := sum(len(CODEC.encode(reply.message)) for reply in replies)) > sent:
-            break
-    hint = "what can only an address's owner know, and only here and now?"
-    return ask(claim, back <= sent, f"at most {sent} bytes", f"{back} bytes", hint)
+            rule = "only a recent cookie of this node for this address earns more bytes"
+            expected = f"at most the {sent} bytes of the spoofed query, not {back}"
+            return sends(claim, replies, expected, rule, holds=False)
+    return ask(claim, True)
 
 
 @check("5.1", "Guarded amplifies no spoofed query", points=18, kind="one peer",
@@ -326,16 +318,15 @@ def _check_retries(subject: Subject, case: Case) -> Verdict:
     run = play_whole(subject.protocol("Guarded", SPEC), scenario)
     exchanges: dict[str, dict[int, list[type]]] = {name: {} for name in run.names[1:]}
     for entry in (entry for entry, fake in at_server(run) if not fake):
-        exchanges[entry.peer].setdefault(entry.message.txid, []).append(
-            type(entry.message)
-        )
+        kinds = exchanges[entry.peer].setdefault(entry.message.txid, [])
+        kinds.append(type(entry.message))
     # The solution reaches 96% to 99% in 100 runs with 10% loss.
     least = min(
         fmean(kinds == [Query, Peers] for kinds in exchanges[client].values())
         for client in exchanges
     )
     claim = "queries get peers and no Retry"
-    hint = "for how many queries, and for how long, is a cookie good enough?"
+    hint = "a cookie stays valid for many queries, so that few of them need a Retry"
     finding = ask(claim, least >= 0.85, "85% for each client", f"{least:.0%}", hint)
     return _all_of(case, finding, events=run.last_events())
 
@@ -371,6 +362,6 @@ def asked_for(subject: Subject, case: Case) -> Verdict:
     real = [x for x, fake in at_server(run) if x.peer == victim and not fake]
     truth = sum(ETHERNET + IP + UDP + len(x.data) for x in real if x.way == "sent")
     what = "the bytes of the responses that the victim asked for"
-    hint = "which queries are its own? Count whole frames, in bytes"
+    hint = "only the responses to its own queries count, as whole frames in bytes"
     finding = answer_finding(subject, "answer_1", truth, 0, what, hint)
     return Verdict((finding,), case.seed)
