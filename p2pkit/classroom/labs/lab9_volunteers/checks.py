@@ -51,6 +51,8 @@ from p2pkit.harness import (
     ask,
     play_whole,
 )
+from p2pkit.harness.scenarios.comparison import Text, compare, sends
+from p2pkit.harness.scenarios.mock_neighbors import Sent
 from p2pkit.harness.scenarios.student_protocol import examined
 
 VOTER_DEPS = ("Voter",)
@@ -209,6 +211,15 @@ def _send_results(
     return node.ctx.events[before:]
 
 
+def _emits(claim: str, rule: str, *steps: tuple[str, list[Any], list[Any]]) -> Finding:
+    """Show the first wrong step; each has its inputs, its events and the right ones."""
+    wrong = (step for step in steps if step[1] != step[2])
+    given, events, expected = next(wrong, steps[0])
+    what = f"given {given}, it emitted"
+    right = expected or Text("no event")
+    return compare(claim, what, events, right, rule, holds=events == expected)
+
+
 @check(
     "1.1", "Voter accepts a value once a quorum agrees on it", points=9,
     kind="one peer", names=VOTER_DEPS,
@@ -222,37 +233,25 @@ def accepts_on_quorum(subject: Subject, case: Case) -> Verdict:
     few = _send_results(node, 3, range(1, quorum), 70)
     enough = _send_results(node, 3, [0], 70)
     more = _send_results(node, 3, range(5, 10), 70)
-    split = _send_results(node, 4, [9], 13) + _send_results(
-        node, 4, range(1, quorum), 0
-    )
+    split = _send_results(node, 4, [9], 13)
+    split += _send_results(node, 4, range(1, quorum), 0)
     healed = _send_results(node, 4, [0], 0)
     more += _send_results(node, 4, range(5, 9), 0)  # an accepted value may be falsy
+    once = _emits("a unit is decided once", "", ("results after a quorum", more, []))
     findings = (
-        ask(
+        _emits(
             f"it takes {quorum} equal results",
-            not few and enough == [Accepted(3, 70)],
-            "Accepted(3, 70) at the last of them",
-            f"before it {few}, then {enough}",
-            "is a value accepted as soon as `self.config.quorum` results have it?",
+            "a value is accepted as soon as `self.config.quorum` results have it",
+            (f"{quorum - 1} of {quorum} votes for 70 in unit 3", few, []),
+            (f"vote number {quorum} for 70 in unit 3", enough, [Accepted(3, 70)]),
         ),
-        ask(
+        _emits(
             "a result that differs does not help",
-            not split and healed == [Accepted(4, 0)],
-            "Accepted(4, 0), one result later",
-            f"first {split}, then {healed}",
-            "count the votes for this value, and not all votes",
+            "each value has its own count of votes",
+            (f"one vote for 13 and {quorum - 1} for 0 in unit 4", split, []),
+            (f"vote number {quorum} for 0 in unit 4", healed, [Accepted(4, 0)]),
         ),
-        only_if(
-            enough,
-            "it did not decide the unit at its quorum",
-            ask(
-                "a unit is decided once",
-                not more,
-                "nothing more after the quorum",
-                more,
-                "is the unit already decided?",
-            ),
-        ),
+        only_if(enough, "it did not decide the unit at its quorum", once),
         _check_units_at_once(subject, case),
     )
     return Verdict(
@@ -275,12 +274,14 @@ def _check_units_at_once(subject: Subject, case: Case) -> Finding:
     is_first_right = not _send_results(new, 1, others, 70)
     is_first_right &= bool(_send_results(new, 1, [last], 70))
     right = [Accepted(unit, 70) for unit in (2, 1, 3)]
-    finding = ask(
-        "each unit needs its own quorum, whatever the hosts said about others",
-        (not early and decided == right) or not is_first_right,
-        f"nothing early, then {right}",
-        f"early {early}, then {decided}",
-        "count only the votes in `self.votes[unit]`",
+    claim = "each unit needs its own quorum, whatever the hosts said about others"
+    if not is_first_right:  # another finding reports that
+        return deduction(ask(claim, True))
+    finding = _emits(
+        claim,
+        "only the votes in `self.votes[unit]` count for a unit",
+        ("one vote less than a quorum in each of three units", early, []),
+        ("the last vote in units 2, 1 and 3", decided, right),
     )
     return seen_in(node, deduction(finding))
 
@@ -297,23 +298,28 @@ def counts_fairly(subject: Subject, case: Case) -> Verdict:
         node.ask("assign", unit, quorum)
     repeated = _send_results(node, 1, [0] * quorum, 13)
     unasked = _send_results(node, 2, range(quorum, 2 * quorum), 13)
-    changed = _send_results(node, 3, [0], 13) + _send_results(
-        node, 3, range(quorum), 70
-    )
+    changed = _send_results(node, 3, [0], 13)
+    changed += _send_results(node, 3, range(quorum), 70)
     is_awake = bool(repeated + _send_results(node, 1, range(1, quorum), 13))
-    no_vote = "a host that was not assigned the unit has no vote"
-    findings = tuple(
-        only_if(
-            is_awake,
-            "it does not decide with a full quorum either",
-            ask(claim, not events, "no decision yet", events, advice),
-        )
-        for claim, events, advice in (
-            ("a repeated result is one vote", repeated, "keep votes by host"),
-            (no_vote, unasked, "was this host ever given the unit?"),
-            ("a vote cannot be changed", changed, "keep a host's first result"),
-        )
-    )
+    steps = {
+        "a repeated result is one vote": (
+            f"one host's result {quorum} times",
+            repeated,
+        ),
+        "a host that was not assigned the unit has no vote": (
+            f"{quorum} results from such hosts",
+            unasked,
+        ),
+        "a vote cannot be changed": (
+            f"13 from a host, then 70 from it and {quorum - 1} more",
+            changed,
+        ),
+    }
+    reason = "it does not decide with a full quorum either"
+    findings = [
+        only_if(is_awake, reason, _emits(claim, "", (given, events, [])))
+        for claim, (given, events) in steps.items()
+    ]
     return Verdict(essential(findings, 0, 1), case.seed, node.last_events())
 
 
@@ -349,7 +355,7 @@ def _check_no_idle_host(subject: Subject, case: Case, with_deadlines: bool) -> F
         if useful and not tasks:
             idle = f"neighbor {host} got no task, but unit {useful[0]} needs a copy"
             break
-        for task in tasks:
+        for task in _messages(tasks):
             assigned[task.unit].add(host)
             awaited.append((task.unit, host))
         if awaited and rng.random() < 0.5:
@@ -366,8 +372,8 @@ def _check_no_idle_host(subject: Subject, case: Case, with_deadlines: bool) -> F
         not idle,
         "a task",
         idle,
-        "does each request go through all units"
-        + (", and has each task its own timer?" if with_deadlines else "?"),
+        "any open unit that the host has not had will do"
+        + (", and each task has its own deadline" if with_deadlines else ""),
     )
     return seen_in(node, deduction(finding))
 
@@ -376,14 +382,8 @@ def _check_one_task(subject: Subject, case: Case) -> Finding:
     """Let one host ask while several units need a copy."""
     node = _new_server(subject, "Planner", case, units=3)
     tasks = _request_work(node, [0])
-    finding = ask(
-        "a request gets one task at most, however many units need a copy",
-        len(tasks) <= 1,
-        "one task",
-        tasks,
-        "does `hand_out` go on after it has given a task?",
-    )
-    return seen_in(node, deduction(finding))
+    claim = "a request gets one task at most, however many units need a copy"
+    return deduction(sends(claim, tasks, "one Task", holds=len(tasks) <= 1))
 
 
 def _check_own_deadlines(subject: Subject, case: Case) -> Finding:
@@ -395,28 +395,33 @@ def _check_own_deadlines(subject: Subject, case: Case) -> Finding:
     node.wait(0.5 * deadline_s)
     _request_work(node, range(1, quorum))
     due = _request_overdue(node, range(quorum, NEIGHBORS), deadline_s)
-    finding = ask(
+    finding = sends(
         "each task of a unit has its own deadline",
-        len(due) == 1,
-        "1 new task",
-        f"{len(due)} new tasks, when 1 of {quorum} copies was overdue",
-        "does each task have a timer that ends the wait for its host alone?",
+        due,
+        f"one Task, since 1 of {quorum} copies was overdue",
+        "a deadline ends the wait for one host alone",
+        holds=len(due) == 1,
     )
-    return seen_in(node, deduction(finding))
+    return deduction(finding)
 
 
-def _request_overdue(node: OneNode, hosts: Sequence[int], due_s: float) -> list[Any]:
+def _request_overdue(node: OneNode, hosts: Sequence[int], due_s: float) -> Sent:
     """Request work soon after `due_s`, and again later if the server sends none."""
-    for late_share in 0.1, MAX_LATE_SHARE:
-        node.wait((1 + late_share) * due_s + ROUNDING - node.ctx.now_s)
-        if tasks := _request_work(node, hosts):
-            return tasks
-    return []
+
+    def request_late(share: float) -> Sent:
+        node.wait((1 + share) * due_s + ROUNDING - node.ctx.now_s)
+        return _request_work(node, hosts)
+
+    return request_late(0.1) or request_late(MAX_LATE_SHARE)
 
 
-def _request_work(node: OneNode, hosts: Sequence[int]) -> list[Any]:
+def _request_work(node: OneNode, hosts: Sequence[int]) -> Sent:
     """Deliver a work request from each host; return the tasks that are sent."""
-    return [packet.message for host in hosts for packet in node.hear(host, Ask())]
+    return sum((node.hear(host, Ask()) for host in hosts), Sent([], node, []))
+
+
+def _messages(sent: Sent) -> list[Any]:
+    return [packet.message for packet in sent]
 
 
 @check(
@@ -434,26 +439,25 @@ def assigns_replicas(subject: Subject, case: Case) -> Verdict:
     voted = _request_work(node, [0])
     extra = voted + _request_work(node, range(quorum, NEIGHBORS))
     findings = (
-        ask(
+        sends(
             "at first a quorum of copies goes out",
-            first == [Task(0)] * quorum,
-            f"{quorum} tasks",
             first,
-            "do outstanding tasks count too, up to `self.config.quorum`?",
+            f"{quorum} times Task(unit=0)",
+            "votes and outstanding tasks both count toward `self.config.quorum`",
+            holds=_messages(first) == [Task(0)] * quorum,
         ),
-        ask(
+        sends(
             "no host gets a unit that it holds, or has voted on",
-            len(twice) == 1 and not voted,
-            "one task for three requests",
-            twice + voted,
-            "skip a unit if this host's result is awaited, or has been counted",
+            voted or twice,
+            "nothing, since this host has voted" if voted else "one Task",
+            holds=len(twice) == 1 and not voted,
         ),
-        ask(
+        sends(
             "one dissent costs one more copy",
-            extra == [Task(0)],
-            "one task",
             extra,
+            f"one Task(unit=0), after one vote for 13 and {quorum - 1} for 70",
             "only the largest group of equal votes counts toward the quorum",
+            holds=_messages(extra) == [Task(0)],
         ),
         _check_no_idle_host(subject, case, with_deadlines=False),
         _check_one_task(subject, case),
@@ -481,28 +485,21 @@ def reissues_tasks(subject: Subject, case: Case) -> Verdict:
     early = _request_work(node, [7])
     due = _request_overdue(node, [8, 9], deadline_s)
     late = _send_results(node, 0, [0], 70)
+    counts = _emits(
+        "its late result still counts",
+        "a missed deadline does not undo the assignment",
+        ("the last vote of the quorum after its deadline", late, [Accepted(0, 70)]),
+    )
     findings = (
-        ask(
+        sends(
             "a silent host is replaced at its deadline",
-            not early and due == [Task(0)],
-            "no task before it, and one after",
-            f"before {early}, after {due}",
-            "is a host awaited for all of `self.config.deadline_s`?"
-            if early
-            else "does a timer end each wait after `self.config.deadline_s`?",
+            early or due,
+            "nothing before the deadline" if early else "one Task after the deadline",
+            "a host is awaited for `self.config.deadline_s`, no less and no longer",
             2.0,
+            holds=not early and _messages(due) == [Task(0)],
         ),
-        only_if(
-            due,
-            "no new copy went out",
-            ask(
-                "its late result still counts",
-                late == [Accepted(0, 70)],
-                "Accepted(0, 70), after a new copy went out",
-                late,
-                "a missed deadline does not undo the assignment",
-            ),
-        ),
+        only_if(due, "no new copy went out", counts),
         _check_no_idle_host(subject, case, with_deadlines=True),
         _check_own_deadlines(subject, case),
     )
@@ -528,7 +525,7 @@ def sends_no_extra_tasks(subject: Subject, case: Case) -> Verdict:
         bands.share(sent, needed) if _is_solved(run) else 0.0,
         bands.says(needed, "tasks"),
         f"{sent} tasks; {_describe_progress(run)}",
-        "does a unit get a copy while enough of them are awaited?",
+        "a unit gets a copy only while its votes and awaited results are too few",
     )
     return _verdict(finding, run)
 
@@ -550,7 +547,7 @@ def keeps_all_busy(subject: Subject, case: Case) -> Verdict:
         bands.share(took_s, usual_s) if _is_solved(run) else 0.0,
         bands.says(usual_s, "seconds"),
         f"{took_s:.1f} seconds; {_describe_progress(run)}",
-        "if a host cannot have the first open unit, does it get the next?",
+        "a host that cannot have the first open unit gets the next",
     )
     return _verdict(finding, run)
 
@@ -574,21 +571,22 @@ def grants_lowest_claim(subject: Subject, case: Case) -> Verdict:
         for host in range(quorum):
             node.hear(host, Result(unit, 70, least if host == unit else 900 + host))
     paid = list(node.ask("balances"))
+    others = compare(
+        "a host with a wrong result, or none, gets no credit",
+        "the balances of the hosts outside the quorum are",
+        paid[quorum:],
+        [0] * len(paid[quorum:]),
+        holds=not any(paid[quorum:]),
+    )
     findings = (
-        ask(
+        compare(
             "each of the quorum gets the least claim among them, for each unit",
-            paid[:quorum] == [quorum * least] * quorum,
-            f"{quorum * least} each for {quorum} units",
+            f"after {quorum} units with a least claim of {least}, their balances are",
             paid[:quorum],
-            "pay all the same: the lowest claim that came with the accepted value",
+            [quorum * least] * quorum,
+            "all get the lowest claim that came with the accepted value",
         ),
-        ask(
-            "a host with a wrong result, or none, gets no credit",
-            any(paid) and not any(paid[quorum:]),
-            "credit for the quorum alone",
-            paid,
-            "compare each vote with the accepted value" if any(paid) else "",
-        ),
+        only_if(any(paid), "no host got any credit", others),
         _check_later_payments(subject, case),
     )
     return Verdict(essential(findings, 0), case.seed, node.last_events())
@@ -605,12 +603,12 @@ def _check_later_payments(subject: Subject, case: Case) -> Finding:
             node.hear(host, Result(unit, 70, claim))
         balances.append(node.ask("balances")[0])
     right = list(accumulate(claims, initial=0))
-    finding = ask(
+    finding = compare(
         "each later unit adds its own lowest claim",
-        balances == right or balances[1] != right[1],
-        f"balances {right}",
+        f"over units with the claims {claims}, the balance of a host was",
         balances,
-        "look only at this unit's votes, and add to the credit that a host has",
+        right,
+        holds=balances == right or balances[1] != right[1],
     )
     return seen_in(node, deduction(finding))
 
@@ -629,15 +627,14 @@ def credit_follows_work(subject: Subject, case: Case) -> Verdict:
     full = [x[: case["quorum"]] for x in voters.values() if len(x) >= case["quorum"]]
     fair = [FAIR_CLAIM * sum(host in some for some in full) for host in run.names[1:]]
     paid = list(run.ask(0, "balances"))
-    finding = ask(
+    finding = compare(
         f"each result of a quorum earns {FAIR_CLAIM}, whatever its host claims",
-        any(paid) and paid == fair,
-        str(fair),
+        "the balances of the hosts are",
         paid,
-        "the first three hosts return wrong results, and the sixth overclaims: what "
-        "do they get?",
+        fair,
+        "wrong results earn nothing, and an inflated claim earns no more than others",
     )
-    return _verdict(finding, run)
+    return _verdict(only_if(any(fair), "no unit got a quorum of results", finding), run)
 
 
 # Checks 4.1 to 4.3: determinism, packet loss, and real sockets.
@@ -651,9 +648,10 @@ def is_deterministic(subject: Subject, case: Case) -> Verdict:
     planner = subject.protocol("Planner", SPEC)
     scenario = project_scenario(case, case.seed).but(lasts_s=6.0)
     run = play_whole(planner, scenario)
-    again = same_run(planner, scenario, run)
-    if not _results(run):  # a silent protocol is trivially deterministic
-        again = Finding(again.claim, 0.0, again.expected, "nothing to compare")
+    # A silent protocol is trivially deterministic.
+    again = only_if(
+        _results(run), "no host returned a result", same_run(planner, scenario, run)
+    )
     return Verdict((again,), case.seed, run.last_events())
 
 
@@ -675,7 +673,7 @@ def survives_loss(subject: Subject, case: Case) -> Verdict:
         _is_solved(run),
         f"{case['units']} units",
         _describe_progress(run),
-        "hosts are few here: may a host whose task was lost get that unit again?",
+        "hosts are few here, so one whose task was lost must get that unit again",
     )
     return _verdict(finding, run)
 
