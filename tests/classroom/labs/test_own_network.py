@@ -9,7 +9,7 @@ from p2pkit.classroom.lab_files import released
 from p2pkit.classroom.labs import LabSession, find
 from p2pkit.classroom.labs.check_report import NO_PICTURES
 from p2pkit.classroom.labs.lab0_wire import PingProtocol
-from p2pkit.classroom.labs.lab4_kademlia import checks as lab4
+from p2pkit.classroom.labs.lab4_kademlia.checks import harness as lab4
 from p2pkit.classroom.labs.lab4_kademlia.wire import SPEC, Store
 from p2pkit.classroom.labs.lab5_failure_detection.wire import Down
 from p2pkit.core import Finished, Heard, MsgpackCodec, P2PError, Reply, Request

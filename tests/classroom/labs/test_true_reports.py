@@ -121,13 +121,13 @@ STORED = "self.has[piece.number] = piece.data"
             ("taker", "self.ctx.emit(Got(piece.number))", "pass"),
             "  met: a duplicate piece",
         ),
-        ("lab2_search", "1.5", NO_HOP, "away, but the query's hop count says 1"),
+        ("lab2_search", "1.5", NO_HOP, "hops=1; the lowest was hops=0"),
         ("lab2_search", "1.1", ("flood", "ttl > 0", "ttl < 0"), "not tested: but not"),
         (
             "lab2_search",
             "3.2",
             ("walkers", "walk.steps - 1", "walk.steps - 2"),
-            "at 2: nothing was sent",
+            "steps=2, hops=6) from neighbor 0, it sent nothing",
         ),
         ("lab2_search", "1.5", NO_HOP, "pass 1.1 first"),
         ("lab2_search", "1.3", TO_SENDER, "not met: at a TTL of 1"),
@@ -135,7 +135,7 @@ STORED = "self.has[piece.number] = piece.data"
             "lab3_chord",
             "1.1",
             ("within", "<= whole", "< whole"),
-            "False instead of True",
+            "returned False",
         ),
         (
             "lab4_kademlia",
@@ -144,7 +144,7 @@ STORED = "self.has[piece.number] = piece.data"
             "1.1 first, which requires: `bucket_number`",
         ),
         ("lab4_kademlia", "2.1", NO_PING, "not tested: if it answers it stays"),
-        ("lab4_kademlia", "2.1", NO_TABLE, "does `heard` add the peer"),
+        ("lab4_kademlia", "2.1", NO_TABLE, "bucket 20 is []"),
         ("lab4_kademlia", "2.2", NO_TABLE, "pass 2.1 first"),
         ("lab3_chord", "2.1", NO_NEXT_HOP, "forward to `self.next_hop(find.key)`"),
         ("lab3_chord", "3.1", NO_NEXT_HOP, "pass 2.1 first"),
@@ -185,10 +185,79 @@ NO_FALSE = "new.incarnation > old.incarnation"
             ("prober", "return Ack(request.tag)", "Ack(request.tag)"),
             "from neighbor 5, it sent nothing",
         ),
+        (
+            "lab3_chord",
+            "2.2",
+            ("ring", "self.successor = new", "pass"),
+            "its successor is",
+        ),
+        (
+            "lab4_kademlia",
+            "2.2",
+            ("table", "one.id, target))", "one.id, target), reverse=True)"),
+            "ranked by rising distance",
+        ),
+        (
+            "lab7_sybil_eclipse",
+            "1.2",
+            ("price", "slots * nodes", "nodes"),
+            "price(36, 4, 8) returned 9.0",
+        ),
+        (
+            "lab7_sybil_eclipse",
+            "2.1",
+            ("liar", "return Found(", "Found("),
+            "it sent nothing",
+        ),
+        (
+            "lab8_swarm",
+            "1.1",
+            ("taker", "hash_of(piece.data) !=", "piece.data !="),
+            "valid piece 5, it put the sender into `self.liars`",
+        ),
+        (
+            "lab8_swarm",
+            "1.1",
+            ("taker", "self.ctx.emit(Got(piece.number))", "Have, Got(piece.number)"),
+            "`self.ctx.emit(Got(number))`",
+        ),
+        (
+            "lab13_project",
+            "1.1",
+            ("bencode", 'b"i%de"', 'b"%de"'),
+            "expected: b'i0e'",
+        ),
     ],
 )
 def test_a_report_shows_what_the_code_did(slug, check_id, edit, text):
     assert text in repr(report(slug, check_id, names_with(slug, edit)))
+
+
+def test_a_function_that_is_always_wrong_is_wrong_in_all_calls():
+    names = {"distance": lambda a, b: -1, "bucket_number": lambda a, b: -1}
+
+    text = repr(report("lab4_kademlia", "1.1", names))
+
+    assert "wrong in 263 of 263 calls; distance(" in text
+
+
+def test_a_reply_that_is_too_long_asks_for_no_edit_of_the_labs_codec():
+    slug = "lab4_kademlia"
+
+    text = repr(report(slug, "2.2", names_with(slug, ("table", "[:count]", ""))))
+
+    assert "send less" in text
+    assert "max_bytes" not in text
+
+
+def test_a_field_of_the_wrong_type_is_not_blamed_on_the_labs_message():
+    slug = "lab2_search"
+    swapped = "flood", "Hit(query.text, hops)", "Hit(hops, query.text)"
+
+    text = repr(report(slug, "1.3", names_with(slug, swapped)))
+
+    assert "Hit.text is declared as str, but holds 3" in text
+    assert "annotation" not in text
 
 
 def test_a_replay_is_offered_only_if_a_node_ran():

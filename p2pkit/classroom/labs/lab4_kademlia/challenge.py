@@ -4,7 +4,7 @@ from statistics import fmean
 
 from p2pkit.classroom.labs.challenge import Challenge
 from p2pkit.classroom.labs.check import Case
-from p2pkit.classroom.labs.lab4_kademlia import checks
+from p2pkit.classroom.labs.lab4_kademlia.checks import overlays
 from p2pkit.classroom.labs.lab4_kademlia.wire import BITS, SPEC, Config, Ended
 from p2pkit.core import LabError
 from p2pkit.core.driver import seeded
@@ -20,9 +20,9 @@ MIN_FOUND = 27
 
 def latency_ms(subject: Subject) -> float:
     """Return the mean latency of lookups, if they are accurate and cheap enough."""
-    crowd = checks.JoinPlan(Case(Config(k=6, alpha=2), SEED, {"nodes": NODES}), SEED)
+    crowd = overlays.JoinPlan(Case(Config(k=6, alpha=2), SEED, {"nodes": NODES}), SEED)
     rng = seeded(SEED, "challenge")
-    crash_s = checks.settled_s(NODES)
+    crash_s = overlays.settled_s(NODES)
     order = rng.sample(range(NODES), NODES)
     dead = order[:CRASHED]
     alive = order[CRASHED:]
@@ -48,7 +48,7 @@ def latency_ms(subject: Subject) -> float:
         others = [crowd.ids[node] for node in alive if node != act.node]
         successes += min(others, key=target.__xor__) in result.closest[:6]
         took_s.append(at_s - act.at_s)
-    requests = checks.mean_requests(run)
+    requests = overlays.mean_requests(run)
     if successes < MIN_FOUND or requests > MAX_REQUESTS:
         reason = (
             f"{successes} of {LOOKUPS} lookups found the closest live node, with "
