@@ -7,10 +7,12 @@ undefended nodes, and none fails without an attack; the lab requires 90% and 95%
 import pytest
 
 from p2pkit.classroom.labs.check import Case
-from p2pkit.classroom.labs.lab7_sybil_eclipse.checks import (
-    admits_honest_peers,
+from p2pkit.classroom.labs.lab7_sybil_eclipse.checks.attack import (
     breaks_gated,
     hit_share,
+)
+from p2pkit.classroom.labs.lab7_sybil_eclipse.checks.defenses import (
+    admits_honest_peers,
     tries_disjoint_paths,
 )
 from p2pkit.classroom.labs.lab7_sybil_eclipse.keeper import Keeper
