@@ -36,6 +36,7 @@ from p2pkit.harness import (
     checkers,
     play_whole,
 )
+from p2pkit.harness.scenarios.comparison import compare
 from p2pkit.harness.scenarios.scenario import Scenario
 from p2pkit.observe.calls import Call
 
@@ -47,13 +48,6 @@ _REPEATED_RUNS = 4  # of the repair; each has 15 reads, of which several write b
 
 _Causes = Mapping[int, Collection[int]]
 """The values that must be delivered before each value."""
-
-
-def _observe(run: Run, family: str, rng: Rng | None = None) -> tuple[Any, bool]:
-    """Return a property's arguments, after a random edit if asked, and the truth."""
-    if family == "store":
-        return _observe_store(run, rng)
-    return _observe_broadcast(run, rng)
 
 
 def _observe_store(run: Run, rng: Rng | None) -> tuple[Any, bool]:
@@ -120,6 +114,10 @@ def _is_in_causal_order(log: list[int], causes: _Causes) -> bool:
     return all(set(causes[value]) <= set(log[: log.index(value)]) for value in log)
 
 
+_OBSERVERS = {"store": _observe_store, "broadcast": _observe_broadcast}
+"""Each returns a property's arguments, edited at random if asked, and the truth."""
+
+
 def _random_examples(family: str, seed: int) -> Iterator[tuple[Any, bool]]:
     """Yield a property's arguments from short runs, each with the truth."""
     rng = seeded(seed)
@@ -133,7 +131,7 @@ def _random_examples(family: str, seed: int) -> Iterator[tuple[Any, bool]]:
             first = min(step for step in plan if step[0] == "write")
             plan[plan.index(first)] = "write", 0.0, first[2]
         run = play_whole(protocol, scenario_of(plan, family, seed))
-        yield from (_observe(run, family, rng) for _ in range(20))
+        yield from (_OBSERVERS[family](run, rng) for _ in range(20))
 
 
 def _long_histories() -> Iterator[tuple[Any, bool]]:
@@ -167,15 +165,14 @@ def _long_logs() -> Iterator[tuple[Any, bool]]:
 def _property(subject: Subject, case: Case) -> Verdict:
     family = case["family"]
     long_examples = _long_histories() if family == "store" else _long_logs()
-    wrong = ""
+    claim = "it is True if the promise is kept, and False if it is broken"
+    finding = Finding(claim, 1.0)
     # The last mistake is shown, and a short example is easier to read.
     for observation, truth in chain(long_examples, _random_examples(family, case.seed)):
         if (answer := subject.call(f"{family}_ok", *observation)) is not truth:
             parts = observation[0] if family == "store" else observation
-            shown = "; ".join(map(str, parts))
-            wrong = f"{answer!r:.20} instead of {truth} for {shown}"
-    claim = "it is True if the promise is kept, and False if it is broken"
-    finding = ask(claim, not wrong, "only right answers", wrong or "all are right")
+            what = f"given {'; '.join(map(str, parts))}, {family}_ok returned"
+            finding = compare(claim, what, answer, truth, holds=False)
     return Verdict((finding,), case.seed)
 
 
@@ -198,21 +195,23 @@ def _bugs(subject: Subject, case: Case) -> Verdict:
     names = {config: name for name, config in lineup(family, own.seed).items()}
     for config in systems_of(family):  # in the same order for all students
         name = names[config]
-        caught = ""
-        missed = "no alarm"
+        missed = f"none of your plans makes {name} break the promise"
         for number, scenario in enumerate(scenarios):
             run = play_whole(PROTOCOLS[family], scenario.but(config=config))
-            observation, is_kept = _observe(run, family)
-            if not subject.call(f"{family}_ok", *observation):
-                caught = f"an alarm in plan {number} on {name}, with seed {case.seed}"
+            observation, is_kept = _OBSERVERS[family](run, None)
+            answer = subject.call(f"{family}_ok", *observation)
+            if not answer:
                 if is_kept:
-                    return verdict_on(run, [ask("no false alarm", False, "", caught)])
+                    what = f"{name} kept the promise in plan {number}; {family}_ok"
+                    alarm = compare("no false alarm", f"{what} returned", answer, True)
+                    return verdict_on(run, [alarm])
+                missed = ""
                 break
             if not is_kept:
                 missed = f"plan {number} breaks the promise, but {family}_ok accepts it"
         if config.bug:
             claim = f"the bug in {name} is caught"
-            findings.append(ask(claim, bool(caught), "an alarm", caught or missed))
+            findings.append(ask(claim, not missed, "an alarm", missed))
     findings.sort(key=lambda finding: finding.claim)  # the order would reveal the bugs
     again = _check_same_plans(subject, case, scenarios)
     return Verdict((*_weighted_bugs(findings), deduction(again)), case.seed)
@@ -220,13 +219,13 @@ def _bugs(subject: Subject, case: Case) -> Verdict:
 
 def _check_same_plans(subject: Subject, case: Case, first: list[Scenario]) -> Finding:
     """Ask for the plans until a toss of a coin shows with probability 1 - 1 / 1,024."""
-    is_same = all(_plan_scenarios(subject, case) == first for _ in range(10))
-    return ask(
+    later = (_plan_scenarios(subject, case) for _ in range(10))
+    return compare(
         "the plans are the same each time",
-        is_same,
-        "the same plans from each call",
-        "the same" if is_same else "a later call returned other plans",
-        "does each call begin with a new `random.Random` and a fixed seed?",
+        "a later call returned plans that run as",
+        next((scenarios for scenarios in later if scenarios != first), first),
+        first,
+        "random plans come from a new `random.Random` with a fixed seed",
     )
 
 
@@ -326,17 +325,12 @@ def _repair(subject: Subject, case: Case) -> Verdict:
             repeats.append(same_contents(repaired, run))
         history = history_of(run)
         majority = run.scenario.cuts[-1].groups[-1]
-        stuck = [
-            str(call)
-            for call in history
-            if call.outcome != "ok" and call.node in majority
-        ]
+        stuck = (x for x in history if x.outcome != "ok" and x.node in majority)
         report = checkers.linearizable(REGISTER)(SimpleNamespace(history=history))
-        has_pair = any(isinstance(call.result, list | tuple) for call in history)
-        hint = "return the value alone, not the version" if has_pair else ""
-        measured = report.detail or "holds"
-        safe = ask("linearizability", bool(report), "holds", measured, hint)
-        live = ask("the majority's calls return", not stuck, "all", stuck or "all")
+        expected = "each read returns the value of the last write, in some valid order"
+        safe = ask("linearizability", bool(report), expected, report.detail)
+        what = "these did not:"
+        live = compare("the majority's calls return", what, [*map(str, stuck)], [])
         if (verdict := verdict_on(run, essential((safe, live), 0, 1))).share < 1:
             return verdict
     again = deduction(worst(repeats, lambda finding: finding.share))
@@ -354,7 +348,8 @@ def _cost(subject: Subject, case: Case) -> Verdict:
     sent = run.journal.count("sent")
     most = 25 * 2 * NODES  # 25 round trips to all
     claim = "without faults, 5 writes and 15 reads cost no more than with Store"
-    return verdict_on(run, [ask(claim, sent <= most, f"at most {most} messages", sent)])
+    finding = ask(claim, sent <= most, f"at most {most} messages", f"{sent} messages")
+    return verdict_on(run, [finding])
 
 
 def own_run(subject: Subject, case: Case) -> Run:
