@@ -7,6 +7,7 @@ import subprocess
 import sys
 from collections.abc import Iterator
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -196,6 +197,39 @@ def test_last_section_can_run_twice(
     skips = printed.count("skipped and costs no points")
     assert (finales, skips) == ((2, 0) if has_libtorrent else (0, 2))
     assert "Stopped here" not in printed
+
+
+@on_linux
+@pytest.mark.sockets
+@pytest.mark.parametrize(
+    ("body", "text"),
+    [
+        ("raise NotImplementedError()", "is not written yet"),
+        ("1 / 0", "\nZeroDivisionError: division by zero\n"),
+        ("print(line.split()[0], flush=True)", "`table` is empty"),
+    ],
+)
+def test_last_section_says_why_it_stopped(
+    notebook: dict[str, Any],
+    argv: list[str],
+    body: str,
+    text: str,
+    monkeypatch: pytest.MonkeyPatch,
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    monkeypatch.setenv("FORCE_COLOR", "1")  # as a notebook's kernel does
+    program = Path(argv[-1])
+    code = program.read_text("utf-8").removesuffix("main()\n")
+    code += f"def broken(_, line):\n    {body}\nNode.on_command = broken\nmain()\n"
+    program.write_text(code, "utf-8")
+    cell = next(x for x in COURSE.source(SLUG).cells if "TorrentClient(" in x.source)
+    with notebook["bound_socket"](("127.0.0.1", 0)) as silent:
+        network = SimpleNamespace(addresses=[silent.getsockname()])
+        notebook.update(demo_argv=argv, demo_net=network)
+        exec(cell.source, notebook)
+        notebook["demo_members"].close()
+
+    assert text in capsys.readouterr().out
 
 
 def test_view_gives_the_students_node_its_own_state(notebook: dict[str, Any]) -> None:

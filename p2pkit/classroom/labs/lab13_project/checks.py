@@ -20,9 +20,11 @@ from p2pkit.classroom.labs.lab13_project.testbed import (
 from p2pkit.core import Contact, LabError, RequestTimeout, format_address
 from p2pkit.core.driver import seeded
 from p2pkit.core.libraries import bencode
+from p2pkit.core.value_text import counted
 from p2pkit.harness import Bands, Finding, Run, Subject, Verdict, apart, ask
 from p2pkit.harness.conformance.kademlia import KRPC, KrpcPeer
 from p2pkit.harness.conformance.rules import Deviation
+from p2pkit.harness.scenarios.comparison import Text, abridged, compare, returns
 from p2pkit.protocols.kademlia import krpc
 from p2pkit.protocols.kademlia.messages import Error, GetPeers, Ping, Query, Reply
 
@@ -30,7 +32,6 @@ NAMES = ("Node", "Hosted", "bencode", "bdecode")
 stage = partial(check, names=NAMES, kind="simulated", needs=("2.1",))
 routing = partial(stage, needs=("3.1",))
 hardening = partial(stage, kind="lossy", needs=("6.2",))
-FINDS = "`get_peers` gives the announced peer"
 
 INVALID = (
     b"", b"x", b"e", b"ie", b"i-0e", b"i03e", b"i 1e", b"i1_0e", b"i1", b"5:abc", b"l",
@@ -55,13 +56,17 @@ def _also_simulated(what: str, **given: Any) -> Callable[[Judge], Judge]:
     return decorate
 
 
-def _rule(claim: str, test: Callable[..., object], *args: Any) -> Finding:
+def _rule(
+    claim: str, test: Callable[..., object], *args: Any, expected: str = ""
+) -> Finding:
     """Judge a test of the node, which returns or raises what is wrong."""
     try:
         problem = test(*args)
-    except (Deviation, RequestTimeout) as error:
+    except Deviation as error:
         problem = error
-    return ask(claim, not problem, "no deviation", problem or "")
+    except RequestTimeout as error:
+        problem = str(error).rpartition(": ")[0]  # without the advice for `conform`
+    return ask(claim, not problem, expected, problem or "")
 
 
 def _conform(bed: Testbed, *words: str) -> list[Finding]:
@@ -70,20 +75,36 @@ def _conform(bed: Testbed, *words: str) -> list[Finding]:
     return [_rule(rule.claim, rule.ask, bed.client()) for rule in rules]
 
 
-def _differs(addresses: Iterable[str] | None, nodes: Iterable[Any]) -> str:
+def _differs(what: str, addresses: list[str] | None, nodes: Iterable[Any]) -> str:
     """Describe how a result differs from the addresses of some nodes, in any order."""
     if addresses is None:
-        return "no result in time"
+        return f"{what} gave no result in time"
     wanted = Counter(map(where, nodes))
     got = Counter(addresses)
-    missing = list(wanted - got)[:3]
-    extra = list(got - wanted)[:3]
-    return "" if got == wanted else f"missing: {missing}, not expected: {extra}"
+    parts = {"missing": [*wanted - got], "not expected": [*got - wanted]}
+    faults = "; ".join(f"{name}: {abridged(x)}" for name, x in parts.items() if x)
+    return faults and f"{what} gave {counted(len(addresses), 'result')}; {faults}"
 
 
-def _most(claim: str, good: int, total: int, share: float, hint: str) -> Finding:
+def _check_ping(claim: str, peer: Any, result: Any, responds: bool = True) -> Finding:
+    actual = Text("no result in time") if result is None else result
+    expected = [where(peer)] if responds else []
+    return compare(claim, f"`ping {where(peer)}` gave", actual, expected)
+
+
+def _most(claim: str, good: int, total: int, share: float, rule: str = "") -> Finding:
     expected = f"{share:.0%} of {total}"
-    return ask(claim, good >= share * total, expected, f"{good} of {total}", hint)
+    return ask(claim, good >= share * total, expected, f"{good} of {total}", rule)
+
+
+def _check_faults(claim: str, faults: list[str], total: int, share: float) -> Finding:
+    """Require that a share of some lookups is right; show the first that is not."""
+    good = total - len(faults)
+    measured = "; ".join([f"{good} of {total}", *faults[:1]])
+    return ask(claim, good >= share * total, f"{share:.0%} of {total}", measured)
+
+
+_check_found = partial(_check_faults, "`get_peers` gives the announced peer")
 
 
 def _contacts(
@@ -101,7 +122,10 @@ def _misnamed(bed: Testbed, method: bytes, kept: list[Any], *keys: int) -> str:
     # The client's bucket is full, so that it cannot become one of the closest.
     far_id = (bed.node.me.id ^ 1 << 159).to_bytes(20)
     named = {key: _contacts(bed.client(), key, method, id=far_id) for key in keys}
-    return max(_differs(named[key], bed.closest(key, kept)) for key in keys)
+    return max(
+        _differs(f"{method.decode()} {key:040x}", named[key], bed.closest(key, kept))
+        for key in keys
+    )
 
 
 def _names_silent_peer(bed: Testbed) -> str:
@@ -139,28 +163,15 @@ def converts(subject: Subject, case: Case) -> Verdict:
     nested = {b"z": [a, [number, {}]], b"\xff": b"e", b"a": {b"i1e": b"3:"}, b"Z": 0}
     values: list[Any] = [0, number, -number, b"", a, b, [], {}, [b"le", -1], nested]
 
-    def wrong(name: str, pairs: Iterable[tuple[Any, Any]]) -> str:
-        for argument, wanted in pairs:
-            if (got := subject.call(name, argument)) != wanted:
-                return f"{name}({argument!r:.200}) gives {got!r:.200}"
-        return ""
+    def first_wrong(claim: str, name: str, cases: Iterable[Any]) -> Finding:
+        # Later calls are not made: an error in one would cost all points.
+        calls = (returns(claim, subject, name, [pair]) for pair in cases)
+        return next((x for x in calls if not x.holds), Finding(claim, 1.0))
 
     findings = (
-        _rule(
-            "it encodes values",
-            wrong,
-            "bencode",
-            [(value, bencode(value)) for value in values],
-        ),
-        _rule(
-            "it decodes values",
-            wrong,
-            "bdecode",
-            [(bencode(value), value) for value in values],
-        ),
-        _rule(
-            "it rejects bad data", wrong, "bdecode", [(data, None) for data in INVALID]
-        ),
+        first_wrong("it encodes values", "bencode", [(x, bencode(x)) for x in values]),
+        first_wrong("it decodes values", "bdecode", [(bencode(x), x) for x in values]),
+        first_wrong("it rejects bad data", "bdecode", [(x, None) for x in INVALID]),
     )
     return Verdict(essential(findings, 0, 1), case.seed)
 
@@ -168,10 +179,11 @@ def converts(subject: Subject, case: Case) -> Verdict:
 @stage("2.1", "The node answers and sends pings", points=5, needs=(), size=1)
 def pings(subject: Subject, case: Case) -> Verdict:
     bed = Testbed(subject, case)
-    live, silent = (bed.command("ping", peer) for peer in (bed.peers[0], bed.puppet()))
+    peers = bed.peers[0], bed.puppet()
+    live, silent = (bed.command("ping", peer) for peer in peers)
     findings = [
-        _rule("`ping` gives a node that responds", _differs, live, bed.peers),
-        _rule("`ping` gives up on a silent node", _differs, silent, []),
+        _check_ping("`ping` gives a node that responds", peers[0], live),
+        _check_ping("`ping` gives up on a silent node", peers[1], silent, False),
         *_conform(bed, "a ping", "echoes", "unknown method"),
     ]
     return verdict_on(bed.run, essential(findings, 0, 2))
@@ -184,7 +196,8 @@ def keeps_buckets(subject: Subject, case: Case) -> Verdict:
     bed.command("ping", bed.puppet())
     kept = _introduce(bed)
     claim = "`table` gives the first eight nodes that responded in each bucket, once"
-    return verdict_on(bed.run, [_rule(claim, _differs, bed.command("table"), kept)])
+    finding = _rule(claim, _differs, "`table`", bed.command("table"), kept)
+    return verdict_on(bed.run, [finding])
 
 
 @stage("4.1", "The node answers find_node with good nodes", points=6, size=40)
@@ -220,34 +233,36 @@ def looks_up(subject: Subject, case: Case) -> Verdict:
     bed = Testbed(subject, case, is_joined=True)
     me = bed.node.me
     keys = [bed.key() for _ in range(20)]
-    exact = 0
+    faults = []
     near = {*map(where, bed.closest(me.id))} & {*(bed.command("table") or ())}
     results = bed.commands(f"find_node {key:040x}" for key in keys)
     sent = bed.sent()
     for key, result in zip(keys, results, strict=True):
         asked = {entry.peer for entry in sent if key_of(entry.message) == key}
-        is_walk = {peer.name for peer in bed.closest(key)} <= asked and len(asked) <= 40
-        exact += is_walk and not _differs(result, bed.closest(key))
+        what = f"`find_node {key:040x}`"
+        closest = bed.closest(key)
+        unasked = [where(peer) for peer in closest if peer.name not in asked]
+        if fault := _differs(what, result, closest):
+            faults.append(fault)
+        elif unasked:
+            faults.append(f"{what} did not query {unasked}")
+        elif len(asked) > 40:
+            faults.append(f"{what} queried {len(asked)} nodes")
     end = where(bed.trail(key := me.id ^ 1 << 120)[-1])
-    walked = bed.command(f"find_node {key:040x}") or ()
+    walked = bed.command(f"find_node {key:040x}") or []
+    gave = f"`find_node {key:040x}` gave {abridged(walked)}"
+    own = where(bed.node)
     claim = "`find_node` queries and gives the eight closest, asking at most 40 nodes"
     findings = [
-        _most(
-            claim,
-            exact,
-            len(keys),
-            0.9,
-            "whom does each lookup ask, and when is it over?",
-        ),
-        ask("a lookup reaches a node five hops away", end in walked, end, walked),
-        _most("`join` finds the closest neighbors", len(near), K, 0.75, "of which id?"),
-        ask("it leaves itself out", where(bed.node) not in walked, "others", walked),
-        _most(
+        _check_faults(claim, faults, len(keys), 0.9),
+        ask("a lookup reaches a node five hops away", end in walked, end, gave),
+        _most("`join` finds the closest neighbors", len(near), K, 0.75),
+        ask("it leaves itself out", own not in walked, f"not {own}", gave),
+        compare(
             "`join` and `find_node` print their number, also if no node responds",
-            ended.count([]),
-            len(ended),
-            1.0,
-            "does each way in which they end print it, also with an empty table?",
+            "`join` to a silent node, `find_node`, and `join` to a live node gave",
+            [Text("no line") if result is None else result for result in ended],
+            [[], [], []],
         ),
     ]
     return verdict_on(bed.run, essential(findings, 0, 1))
@@ -279,9 +294,10 @@ def checks_tokens(subject: Subject, case: Case) -> Verdict:
         for port in (1, 65535, 1):
             client.ask(b"announce_peer", info_hash=key, port=port, token=token)
         peers = stored(key)
-        return (
-            "" if peers == [(owner.line.host, port) for port in ports] else str(peers)
-        )
+        expected = [(owner.line.host, port) for port in ports]
+        announced = f"after {client.line.host} announced the ports 1, 65535 and 1"
+        token_of = f"with the token of {owner.line.host}"
+        return "" if peers == expected else f"{announced} {token_of}, it has {peers}"
 
     def keeps_all() -> str:
         clients = (owner, bed.client())
@@ -309,22 +325,20 @@ def checks_tokens(subject: Subject, case: Case) -> Verdict:
                     holder, b"announce_peer", *code, info_hash=key, port=9, token=token
                 )
 
+    claim = "without peers, `get_peers` names the closest nodes"
+    expired = "a token of 10.5 minutes is refused"
+    error = "error 203"
+    far = bed.node.me.id ^ 1 << 159
     findings = [
-        _rule("a token from another copy of the node is refused", forge),
         _rule(
-            "without peers, `get_peers` names the closest nodes",
-            _misnamed,
-            bed,
-            b"get_peers",
-            _introduce(bed),
-            bed.key(),
-            bed.node.me.id ^ 1 << 159,
+            "a token from another copy of the node is refused", forge, expected=error
         ),
+        _rule(claim, _misnamed, bed, b"get_peers", _introduce(bed), bed.key(), far),
         *_conform(bed, "with a valid token", "implied", "error 203"),
         _rule("another IP address cannot use a token", stores, bed.client()),
         _rule("each host and port is stored once", keeps_all),
         _rule("a token of 4.5 minutes is accepted", use, 9, KrpcPeer.reply),
-        _rule("a token of 10.5 minutes is refused", use, 21, KrpcPeer.refusal, 203),
+        _rule(expired, use, 21, KrpcPeer.refusal, 203, expected=error),
     ]
     return verdict_on(bed.run, essential(findings, 0, 1, 2, 5))
 
@@ -332,7 +346,7 @@ def checks_tokens(subject: Subject, case: Case) -> Verdict:
 @stage("6.2", "The node announces and finds peers", points=7, needs=("5.1",), size=100)
 def announces(subject: Subject, case: Case) -> Verdict:
     bed = Testbed(subject, case, is_joined=True)
-    successes = bed.count_found(bed.publish(10))
+    finds = _check_found(bed.misses(bed.publish(10)), 10, 0.9)
     keys = [bed.key() for _ in range(10)]
     peer = bed.node.me.address[0], bed.rng.randrange(1024, 65536)
     ended = bed.commands(f"announce {key:040x} {peer[1]}" for key in keys).count([])
@@ -345,29 +359,19 @@ def announces(subject: Subject, case: Case) -> Verdict:
     bed.trail(key := bed.node.me.id ^ 1 << 120, *swarm)
     result = bed.command(f"get_peers {key:040x}") or ()
     got = sum(format_address(address) in result for address in swarm)
+    gave = f"`get_peers {key:040x}` gave {abridged(list(result))}"
     # A lookup may stop at the first peer, but must not forget it if it goes on.
     bed.trail(key := bed.node.me.id ^ 1 << 119, *swarm, spread=True)
     kept = format_address(swarm[0]) in (bed.command(f"get_peers {key:040x}") or ())
+    rule = "`announce_peer` goes to each of the closest, with that node's token"
     findings = [
-        ask("`get_peers` reaches a node five hops away", got > 0, "its peers", got),
+        ask("`get_peers` reaches a node five hops away", got > 0, "its peers", gave),
+        _most("it gives every peer it got", got + kept, 21, 1.0),
+        finds,
+        _most("`announce` reaches the closest", stored, 10 * K, 0.9, rule),
         _most(
-            "it gives every peer it got", got + kept, 21, 1.0, "are all values kept?"
+            "`announce` prints its number in time", ended, 10, 1.0, "it prints no more"
         ),
-        _most(
-            FINDS,
-            successes,
-            10,
-            0.9,
-            "does a lookup give the values that it got, and no others?",
-        ),
-        _most(
-            "`announce` reaches the closest",
-            stored,
-            10 * K,
-            0.9,
-            "is `announce_peer` sent to each, with that node's token?",
-        ),
-        _most("`announce` prints its number in time", ended, 10, 1.0, "and no more?"),
     ]
     return verdict_on(bed.run, essential(findings, 0 if stored else 3))
 
@@ -381,14 +385,14 @@ def survives_loss(subject: Subject, case: Case) -> Verdict:
     pinged = bed.command("ping", deaf)
     published = bed.publish(20)
     bed.disrupt(crashed := bed.rng.sample(bed.peers, case["crashes"]), loss=0.2)
-    successes = bed.count_found(published)
+    finds = _check_found(bed.misses(published), 20, 0.8)
     dead = {*map(where, crashed)}
     results = bed.commands(f"find_node {peer.me.id:040x}" for peer in crashed[:10])
     live = sum(dead.isdisjoint(result) for result in results if result)
     findings = [
-        _most(FINDS, successes, 20, 0.8, "if 6.2 passes: what follows a timeout?"),
-        _most("`find_node` gives only live nodes", live, 10, 0.8, "did each respond?"),
-        _rule("`ping` succeeds if two queries are lost", _differs, pinged, [deaf]),
+        finds,
+        _most("`find_node` gives only live nodes", live, 10, 0.8, "each has responded"),
+        _check_ping("`ping` succeeds if two queries are lost", deaf, pinged),
     ]
     return verdict_on(bed.run, essential(findings, 0))
 
@@ -409,7 +413,9 @@ def evicts(subject: Subject, case: Case) -> Verdict:
         }
         dead = len(named & {*map(where, crashed)})
         is_right = not dead and len(named) >= max(K // 2, len(crashed) - 1)
-        return "" if is_right else f"{dead} crashed nodes, {len(named) - dead} others"
+        return (
+            "" if is_right else f"it names {dead} crashed and {len(named) - dead} live"
+        )
 
     live = _rule("50 minutes later, it names live nodes and no crashed one", only_live)
     quiet = ask("it does not flood", sent <= 3000, "at most 3,000 datagrams", sent)
@@ -455,7 +461,8 @@ def _forged_responses(bed: Testbed) -> object:
     believed = {*(bed.command("ping", silent) or ()), *(bed.command("table") or ())}
     if any(not isinstance(parse(data), Query) for data in forger.inbox):
         return "it answers a response, so two such nodes would never stop"
-    return sorted(believed & {where(silent), where(forger)})
+    wrong = sorted(believed & {where(silent), where(forger)})
+    return wrong and f"after a forged response, `ping` or `table` gives {wrong}"
 
 
 def _malformed_responses(bed: Testbed) -> str:
@@ -484,8 +491,8 @@ def _malformed_responses(bed: Testbed) -> str:
         is_known = change in false_ids and where(puppet) in table
         if is_known or (change in false_ids[1:] and pinged):
             return f"{'`table`' if is_known else '`ping`'} gives a node with {change}"
-    if missed := len(published) - bed.count_found(published):
-        return f"{missed} lookups do not give exactly the announced peer"
+    if missed := bed.misses(published):
+        return f"{len(missed)} wrong; {missed[0]}"
     if None in bed.commands(f"announce {key:040x} 7001" for key in published):
         return "`announce` does not end in time"
     strays = {entry.peer for entry in bed.sent()} - {*bed.journal.names.values()}
@@ -507,7 +514,7 @@ def _endless(verb: str, size: int, bed: Testbed) -> str:
     result = bed.command(f"{verb} {key:040x}")
     heard = sum(len(liar.inbox) for liar in liars) - 1  # without the ping
     is_bounded = result is not None and 0 < heard <= 200
-    return "" if is_bounded else f"{heard} queries, and the result {result}"
+    return "" if is_bounded else f"{heard} queries (1 to 200 pass), result {result}"
 
 
 ATTACKS: dict[str, Callable[[Testbed], object]] = {
@@ -536,34 +543,28 @@ REFERENCE_BYTES = 1500
 """Sent per peer found, joining included. The solution: 1,197 to 1,571, 60 runs."""
 
 
-def _serve(subject: Subject, case: Case) -> tuple[Testbed, dict[int, str], int]:
-    """Look up torrents under faults; return them too, and how many were found."""
+def _serve(subject: Subject, case: Case) -> tuple[Testbed, dict[int, str], list[str]]:
+    """Look up torrents under faults; return them too, and the failed lookups."""
     bed = Testbed(subject, case, is_joined=True)
     size = case["size"]
     published = bed.publish(LOOKUPS)
     crashes = bed.rng.randint(size // 20, size // 8)
     bed.disrupt(bed.rng.sample(bed.peers, crashes), loss=0.05)
-    return bed, published, bed.count_found(published)
+    return bed, published, bed.misses(published)
 
 
 @hardening("9.1", "It finds peers for few bytes", points=20, kind="cost", size=200)
 def spends_little(subject: Subject, case: Case) -> Verdict:
-    bed, _, successes = _serve(subject, case)
-    cost = sum(len(entry.data) for entry in bed.sent()) / max(successes, 1)
+    bed, _, misses = _serve(subject, case)
+    cost = sum(len(entry.data) for entry in bed.sent()) / max(LOOKUPS - len(misses), 1)
     bands = Bands(((1.5, 1.0), (2.2, 0.6), (3.0, 0.3)), floor=0.0)
-    finds = _most(
-        FINDS,
-        successes,
-        LOOKUPS,
-        MIN_FOUND,
-        "if 6.2 passes: does a lookup give up too early?",
-    )
+    finds = _check_found(misses, LOOKUPS, MIN_FOUND)
     spends = Finding(
         "it sends few bytes for each peer found",
         bands.share(cost, REFERENCE_BYTES),
         bands.says(REFERENCE_BYTES, "bytes"),
         f"{cost:,.0f} bytes",
-        "which of its queries tell the node nothing new?" if finds.holds else "",
+        "every datagram counts, also those of joining and of maintenance",
         weight=1.5,
     )
     return verdict_on(bed.run, essential([finds, spends], 0))
@@ -571,7 +572,8 @@ def spends_little(subject: Subject, case: Case) -> Verdict:
 
 def own_run(subject: Subject, case: Case) -> Run:
     """Run the last stage in a smaller network, with the student's seed."""
-    bed, published, successes = _serve(subject, Case(case.parameters, case["seed"]))
+    bed, published, misses = _serve(subject, Case(case.parameters, case["seed"]))
+    successes = LOOKUPS - len(misses)
     if not any(isinstance(sent.message, GetPeers) for sent in bed.sent()):
         reason = (
             "your Node sent no get_peers query: this run needs its commands join and "

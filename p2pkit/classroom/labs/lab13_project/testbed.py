@@ -15,6 +15,7 @@ from p2pkit.faults import Constant, Link, Plan
 from p2pkit.harness import Fate, Run, Scenario, Subject, require_whole, seed_of
 from p2pkit.harness.conformance.kademlia import KrpcPeer
 from p2pkit.harness.conformance.udp_client import TIMEOUT_S, Line
+from p2pkit.harness.scenarios.comparison import abridged
 from p2pkit.harness.scenarios.message_journal import Entry, Journal
 from p2pkit.protocols.kademlia import Kademlia, krpc
 from p2pkit.protocols.kademlia.messages import Query, Reply
@@ -213,11 +214,14 @@ class Testbed:
         self.sim.tap = self.journal
         return published
 
-    def count_found(self, published: dict[int, str]) -> int:
-        """Return for how many torrents the node finds exactly the announced peer."""
+    def misses(self, published: dict[int, str]) -> list[str]:
+        """Look up torrents; describe each result other than the announced peer."""
         results = self.commands(f"get_peers {key:040x}" for key in published)
-        pairs = zip(results, published.values(), strict=True)
-        return sum({*(result or ())} == {peer} for result, peer in pairs)
+        return [
+            f"`get_peers {key:040x}` gave {abridged(result)}, not {[peer]}"
+            for (key, peer), result in zip(published.items(), results, strict=True)
+            if {*(result or ())} != {peer}
+        ]
 
     def disrupt(self, crashing: list[Any], loss: float = 0.0) -> None:
         """Crash some peers, and lose a share of all datagrams from now on."""

@@ -59,7 +59,9 @@ def spawn(argv: Sequence[str]) -> Any:
     """Start a program with pipes for `stdin` and `stdout`; see `Cluster.spawn`."""
     from p2pkit.cluster.processes.programs import start_program
 
-    return start_program(argv, os.environ, os.getcwd(), is_piped=True)
+    # A notebook's kernel forces colors, which would garble a traceback in the log.
+    environment = {**os.environ, "NO_COLOR": "1"}
+    return start_program(argv, environment, os.getcwd(), is_piped=True)
 
 
 SPEC = ProtocolSpec(RawCodec(), Config, ("command",), (Output,), (Datagram,))
