@@ -1,6 +1,7 @@
 """A field of the wrong type is an error at `send`; what receivers accept is sent."""
 
 import enum
+from collections import Counter, deque
 from typing import Annotated, Any, Literal
 
 import msgspec
@@ -242,3 +243,22 @@ def test_a_wrong_type_in_the_handler_of_a_request_crashes_its_sender(kind):
             cluster[0].get()
 
         assert cluster[1].state == "dead"
+
+
+@pytest.mark.parametrize(
+    ("annotation", "value", "cause"),
+    [
+        (tuple[int], (1, 2, 3), r"length 1, got 3.*write tuple\[int, \.\.\.\]"),
+        (tuple[int, str], (1, "a", 2), "length 2, got 3"),
+        (Counter[str], Counter("aab"), "do not support Counter"),
+        (list[Counter[str]], [Counter("aab")], "do not support Counter"),
+        (deque[int], deque([1]), "do not support deque"),
+    ],
+)
+def test_the_error_says_why_a_value_of_the_declared_class_fails(
+    annotation, value, cause
+):
+    codec, note = note_of(annotation, value)
+
+    with pytest.raises(TypeError, match=cause):
+        codec.encode(note)

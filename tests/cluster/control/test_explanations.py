@@ -198,7 +198,7 @@ def test_a_refusal_that_reaches_its_caller_is_no_drop(carrier):
 @STRICT_LOG
 def test_the_kademlia_listing_refuses_a_long_value_without_a_warning():
     with started(protocol=Kademlia) as cluster:
-        with pytest.raises(LocalProtocolError, match="max_bytes"):
+        with pytest.raises(LocalProtocolError, match="send less"):
             cluster[0].put(b"x" * 100_000)
         cluster.advance(30)
 
