@@ -6,6 +6,7 @@ which requests were unneeded, and its description which messages are useful.
 """
 
 from collections.abc import Iterator
+from functools import cached_property
 from itertools import takewhile
 from math import inf
 from typing import TYPE_CHECKING
@@ -152,7 +153,7 @@ class SummaryBuilder:
     def spread_s(self) -> float | None:
         """Return the time until the last of the nodes that it reached was reached."""
         reached_at_s: dict[str, float] = {}
-        for message in self._by_arrival():
+        for message in self._by_arrival:
             # A lookup also counts the nodes that it has reached off its route.
             if self._requests or self.by_logged[message].is_first:
                 reached_at_s.setdefault(message.target, message.arrived_s)
@@ -210,6 +211,7 @@ class SummaryBuilder:
 
     # Hops.
 
+    @cached_property
     def _by_arrival(self) -> list[LoggedMessage]:
         firsts = self._broadcasts.firsts
         arrived = (message for message in self.by_logged if message.receipts)
@@ -240,7 +242,7 @@ class SummaryBuilder:
 
     def _grow_tree(self) -> None:
         """Set each message's parent to the forward message that led to it."""
-        arrived = (self.by_logged[message] for message in self._by_arrival())
+        arrived = (self.by_logged[message] for message in self._by_arrival)
         mark_firsts(
             (arrival for arrival in arrived if arrival.is_forward), self.summary.origin
         )
@@ -310,7 +312,7 @@ class SummaryBuilder:
     def _repeated_replies(self) -> Iterator[LoggedMessage]:
         """Yield the answers to a retransmitted request that came after the first."""
         arrived = set[object]()
-        for message in self._by_arrival() if self._requests else ():
+        for message in self._by_arrival if self._requests else ():
             answer = message.source, message.target, message.sent.what
             cause = self._call_log.parents[message]
             if cause and cause.sent.kind in self._requests and answer in arrived:
@@ -375,7 +377,7 @@ class SummaryBuilder:
         result = self._operation.result
         received = [
             message
-            for message in self._by_arrival()
+            for message in self._by_arrival
             if message.target == self.summary.origin
             and self.is_return(message)
             and has_arrived_before(message, self._own_ends[-1])
@@ -522,7 +524,7 @@ class SummaryBuilder:
             return
         end = self._own_ends[-1] if self._own_ends else None
         returned_s = end.at_s if end else operation.ended_s
-        for message in self._by_arrival():
+        for message in self._by_arrival:
             is_result = (
                 message.sent.is_useful and not self.by_logged[message].is_forward
             )

@@ -141,9 +141,10 @@ def compare(kind, settings, seed, margin_s, callers=4):
             for node in cluster:
                 node.take_arrivals()
             result = None
-            with measure_cost(cluster) as cost, suppress(P2PError):
+            with measure_cost(cluster) as cost:
                 began_s = cluster.now()
-                result = call(caller)
+                with suppress(P2PError):
+                    result = call(caller)
                 took_s = cluster.now() - began_s  # for a value in its own store
             [row] = cost.calls().itertuples()
             arrivals = {node.name: node.take_arrivals() for node in cluster}
@@ -158,7 +159,9 @@ def compare(kind, settings, seed, margin_s, callers=4):
                 "peak_messages": max(map(len, arrivals.values())),
             }
             measured = {name: getattr(row, name) for name in expected}
-            assert measured == pytest.approx(expected, abs=margin_s, nan_ok=True)
+            error_s = margin_s + took_s - row.took_s  # this process may stall
+            assert measured == pytest.approx(expected, abs=error_s, nan_ok=True)
+            assert row.peak_messages == expected["peak_messages"]
             found.append(is_found)
     return found
 
