@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Sequence
+from math import ceil
 from typing import TYPE_CHECKING, Any
 
 from p2pkit.core import LabError
@@ -44,9 +45,9 @@ def with_parameters(table: pd.DataFrame, by: list[str], x: str = "") -> pd.DataF
     require(set(by) <= {*columns} - {"seed"}, f"by must be among {columns}", by)
     names = list(dict.fromkeys([*parameters_of(table), *by]))
     table = table[list(dict.fromkeys([*names, "seed", *columns]))]
-    labels = _labels_of_parts(table, names)
+    labels = _labels(table, names)
     if x in labels:
-        labels = _labels_of_parts(table, [*names, x])
+        labels = _labels(table, [*names, x])
     if labels:
         label = labels[-1]
         wanted = [*by, label] if by else label
@@ -61,10 +62,14 @@ def with_parameters(table: pd.DataFrame, by: list[str], x: str = "") -> pd.DataF
 def _with_row_numbers(table: pd.DataFrame, by: list[str]) -> pd.DataFrame:
     """Return a table with its first row numbers as the index, and labels as columns."""
     parameters_of(table)  # before an index could supply the seed
-    stated = {*by, *table.attrs.get("parameters", ())}
+    stated = {*by, *table.attrs.get("columns", ())}
     if table.index.nlevels > 1 or table.index.name is not None:
+        known = table.attrs.get("columns", ["seed"])
+        measured = known[known.index("seed") + 1 :]
+        moved = [name for name in table.index.names if name in measured]
         table = table.reset_index(allow_duplicates=True)
         table = table.loc[:, ~table.columns.duplicated()]
+        table = table[[*table.columns.drop(moved), *moved]]
     numbers = [
         name
         for name in parameters_of(table)
@@ -84,8 +89,13 @@ def _holds_row_numbers(table: pd.DataFrame, name: str) -> bool:
     return not (has_all_seeds and column.nunique() > 1 and column.diff().eq(0).any())
 
 
+def _labels(table: pd.DataFrame, names: list[str]) -> list[str]:
+    """Return the columns that tell joined tables apart; the most likely is last."""
+    return _labels_of_surplus_rows(table, names) or _labels_of_parts(table, names)
+
+
 def _labels_of_parts(table: pd.DataFrame, names: list[str]) -> list[str]:
-    """Return the columns that tell joined tables apart; the most likely is last.
+    """Return the labels that show in the order of the rows, or in their numbers.
 
     In one sweep's table, the rows of a run are adjacent and their numbers differ.
     """
@@ -95,6 +105,9 @@ def _labels_of_parts(table: pd.DataFrame, names: list[str]) -> list[str]:
     points = grouped(table, names).ngroup()
     runs = grouped(table, [*names, "seed"]).ngroup()
     places = runs.groupby([runs, numbers]).ngroup()
+    rest = table.drop(
+        columns=[*names, "seed", *_columns_of_calls(table)], errors="ignore"
+    ).infer_objects()  # ``explode`` leaves numbers as objects
     if places.duplicated().any():  # rows of one run with the same number
         parts = table.index.to_series()
         wholes = places
@@ -102,9 +115,8 @@ def _labels_of_parts(table: pd.DataFrame, names: list[str]) -> list[str]:
         parts = runs.diff().ne(0).cumsum()
         wholes = runs
     count = _most_values(parts, wholes)
-    rest = table.drop(
-        columns=[*names, "seed", *_columns_of_calls(table)], errors="ignore"
-    )
+    if count > 1 and wholes is runs:
+        rest = _without_sort_keys(rest, runs)
     is_number = load("pandas", "view").api.types.is_numeric_dtype
     texts = [name for name in rest if not is_number(rest[name])]
     if count <= 1:  # tables with other seeds show only in numbers that begin again
@@ -119,6 +131,43 @@ def _labels_of_parts(table: pd.DataFrame, names: list[str]) -> list[str]:
     labels = [name for name in labels if _most_values(rest[name], points) <= count]
     is_complete = _most_values(grouped(rest, labels).ngroup(), wholes) == count
     return labels if is_complete else []
+
+
+def _without_sort_keys(table: pd.DataFrame, runs: pd.Series[int]) -> pd.DataFrame:
+    """Drop the columns by which one sweep's table may merely have been sorted."""
+    sizes = runs.value_counts()
+    rows_per_run = table.attrs.get("rows_per_run", 0)
+    if sizes.max() > rows_per_run:
+        return table
+    added = _added_columns(table)
+    if sizes.min() < rows_per_run:
+        return table[added]
+    # All rows are there, unless equal shares of several tables have replaced them.
+    shares = {name: runs.groupby([runs, table[name].map(repr)]) for name in added}
+    return table[[name for name in added if shares[name].size().nunique() == 1]]
+
+
+def _labels_of_surplus_rows(table: pd.DataFrame, names: list[str]) -> list[str]:
+    """Return the added columns that explain why a run has more rows than it gave."""
+    if not (rows_per_run := table.attrs.get("rows_per_run")):
+        return []
+    table = table.reset_index(drop=True)
+    runs = grouped(table, [*names, "seed"]).ngroup()
+    count = ceil(max(runs.value_counts(), default=0) / rows_per_run)
+    points = grouped(table, names).ngroup()
+    labels = [
+        name
+        for name in _added_columns(table)
+        if _most_values(table[name], runs) > 1
+        and _most_values(table[name], points) == count
+    ]
+    parts = runs.groupby([runs, *(table[name].map(repr) for name in labels)])
+    return labels if labels and parts.size().max() <= rows_per_run else []
+
+
+def _added_columns(table: pd.DataFrame) -> list[str]:
+    """Return the columns that the table did not have when `sweep` returned it."""
+    return [name for name in table.columns if name not in table.attrs["columns"]]
 
 
 def _unsorted(table: pd.DataFrame, names: list[str]) -> pd.DataFrame:

@@ -10,6 +10,7 @@ from matplotlib.figure import Figure
 
 from p2pkit.core import LabError
 from p2pkit.harness import intervals, plot_intervals
+from p2pkit.harness.sweeps.cells import make_cells, tabulate
 
 
 def outcomes(seeds, calls, failures):
@@ -157,3 +158,65 @@ def test_a_parameter_may_be_named_index():
     table = swept(10, 2).rename(columns={"nodes": "index"})
 
     assert list(intervals(via_csv(table)).messages) == [18, 26]
+
+
+def tabulated(base):
+    """Return a table as `sweep` makes it, with a mean of `base` plus the size."""
+    cells = make_cells({"nodes": [8, 16]}, 3)
+    done = {
+        number: [
+            {"op": op, "key": key, "ms": base + cell["nodes"] + cell["seed"] + offset}
+            for (key, op), offset in zip(
+                product([0, 1], ["get", "put"]), [-3, -2, 0, 1], strict=True
+            )
+        ]
+        for number, cell in enumerate(cells)
+    }
+    return tabulate(cells, done)
+
+
+@pytest.mark.parametrize("key", ["op", "key", "ms", "speed"])
+def test_a_sweep_that_was_sorted_and_renumbered_is_not_taken_for_two(key):
+    table = tabulated(0)
+    table["speed"] = np.where(table.ms > 8, "slow", "fast")
+
+    summary = intervals(table.sort_values(key, ignore_index=True))
+
+    assert list(summary.sort_values("nodes").ms) == [8, 16]
+
+
+@pytest.mark.parametrize("labels", ["ab", (3, 5)])
+@pytest.mark.parametrize("key", [["nodes", "seed"], "op", "ms"])
+def test_joined_sweeps_that_were_sorted_and_renumbered_are_refused(labels, key):
+    first, second = labels
+    table = pd.concat([tabulated(100).assign(k=first), tabulated(0).assign(k=second)])
+    table = table.assign(twice=2 * table.ms).sort_values(key, ignore_index=True)
+
+    with pytest.raises(LabError, match="by='k'"):
+        intervals(table)
+    assert sorted(intervals(table, by="k").ms) == [8, 16, 108, 116]
+
+
+def test_joined_halves_of_sweeps_are_refused():
+    halves = [tabulated(k).query("op == 'get'").assign(k=k) for k in (0, 100)]
+
+    with pytest.raises(LabError, match="by='k'"):
+        intervals(pd.concat(halves, ignore_index=True))
+
+
+def test_a_resampled_sweep_is_not_taken_for_two():
+    table = tabulated(0).sample(frac=2, replace=True, random_state=1)
+    table["speed"] = np.where(table.ms > 8, "slow", "fast")
+
+    assert len(intervals(table)) == 2
+
+
+def test_a_measurement_in_the_index_is_no_parameter():
+    assert list(intervals(tabulated(0).set_index("op")).ms) == [8, 16]
+
+
+def test_lists_of_measurements_can_be_exploded():
+    cells = make_cells({"nodes": [8]}, 3)
+    table = tabulate(cells, {seed: [{"ms": [seed, 4, 7]}] for seed in range(3)})
+
+    assert list(intervals(table.explode("ms")).ms) == pytest.approx([4])
