@@ -180,7 +180,7 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]  # ships no types
             copied = list(self._generators)
             unseeded = random_state.without_seed(copied, self.uses.copies)
             self.dump(functools.partial(random_state.receive, copied, unseeded))
-            self.unseeded = unseeded
+            self.unseeded = random_state.never_seeded(unseeded, self.uses.copies)
         if self.uses.names & IMPORTS and not is_reply:
             loaded = filter(is_user_module, list(sys.modules))
             self.dump(functools.partial(modules.refuse_files, list(loaded)))

@@ -51,11 +51,9 @@ def without_seed(generators: list[Any], modules: Collection[str]) -> list[Any]:
     For a variable, its last assignment tells. The others, such as those inside objects,
     have no seed if any other statement makes a generator without one.
     """
-    bodies = {module: statements.top_level(module) for module in modules}
-    bodies["__main__"] = list(_main_statements())
     assigned: dict[int, bool] = {}
     others_lack_seeds = False
-    for module, body in bodies.items():
+    for module, body in _bodies(modules).items():
         scope = variables_of(module)
         for statement in body:
             lacks_seed = any(_lacks_seed(node, scope) for node in ast.walk(statement))
@@ -67,14 +65,45 @@ def without_seed(generators: list[Any], modules: Collection[str]) -> list[Any]:
     return [x for x in generators if assigned.get(id(x), others_lack_seeds)]
 
 
+def never_seeded(generators: list[Any], modules: Collection[str]) -> list[Any]:
+    """Return those results of `without_seed` that no statement may have seeded.
+
+    Only these may be reseeded in the user's own process.
+    """
+    variables: dict[int, bool] = {}  # whether a statement calls its `seed`
+    has_other_seeds = False
+    for module, body in _bodies(modules).items() if generators else ():
+        scope = variables_of(module)
+        for statement in body:
+            if (generator := _assigned_generator(statement, scope)) is not None:
+                variables.setdefault(id(generator), False)
+                continue
+            for node in ast.walk(statement):
+                match node:
+                    case ast.Attribute(ast.Name(name), "seed") if name in scope:
+                        variables[id(_state_holder(scope[name]))] = True
+                if _callee(node) in _CONSTRUCTORS | {"seed"}:
+                    has_other_seeds |= not _lacks_seed(node, scope)
+    return [x for x in generators if not variables.get(id(x), has_other_seeds)]
+
+
+def _bodies(modules: Collection[str]) -> dict[str, list[ast.stmt]]:
+    bodies = {module: list(statements.top_level(module)) for module in modules}
+    return bodies | {"__main__": list(_main_statements())}
+
+
 def _assigned_generator(statement: ast.stmt, scope: dict[str, Any]) -> Any:
     """Return the generator of a statement such as ``rng = Random()``, else None."""
     match statement:
         case ast.Assign([ast.Name(name)], call) | ast.AnnAssign(
             ast.Name(name), _, ast.expr() as call
         ) if _callee(call) in _CONSTRUCTORS:
-            return getattr(scope.get(name), "_bit_generator", scope.get(name))
+            return _state_holder(scope.get(name))
     return None
+
+
+def _state_holder(generator: Any) -> Any:
+    return getattr(generator, "_bit_generator", generator)
 
 
 def _callee(node: ast.AST) -> str:

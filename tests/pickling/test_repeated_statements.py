@@ -332,6 +332,40 @@ def test_only_a_seed_makes_clusters_draw_the_same_numbers(load, seed, distinct):
     assert counts == [distinct, distinct, 1, 1]
 
 
+SEEDED_LATER = """
+import random
+from p2pkit.core import Message, MsgpackCodec, Protocol
+
+late = random.Random()
+late.seed(3)
+nested = [random.Random(3)]
+
+def noise():
+    return random.Random().random()
+
+class Ping(Message, frozen=True):
+    pass
+
+class Peer(Protocol):
+    codec = MsgpackCodec(Ping)
+
+    def answer(self):
+        return [late.random(), nested[0].random()]
+
+    def receive(self, sender, message):
+        pass
+"""
+
+
+def test_a_cluster_leaves_the_callers_seeded_generators_alone(load):
+    mine = load(SEEDED_LATER)
+    expected = [random.Random(3).random()] * 2
+    with Cluster(mine.Peer, 1, processes=1) as cluster:
+        assert cluster[0].answer() == expected
+
+    assert [mine.late.random(), mine.nested[0].random()] == expected
+
+
 LAYERS = """
 from scapy.fields import ByteField
 from scapy.layers.inet import UDP
