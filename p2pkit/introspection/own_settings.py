@@ -33,11 +33,8 @@ SMALL_BYTES = 8_000
 MAX_COPIED_BYTES = 20_000_000
 """Maximum size of all copies of a larger setting, for the nodes at the start."""
 
-MAX_GROWN_BYTES = 5 * MAX_COPIED_BYTES
-"""The same with the nodes that are added later, which must get copies too."""
-
-ASSUMED_NODES = 100
-"""For a driver without a cluster, which is not told how many nodes will come."""
+MAX_GROWN_BYTES = 2 * MAX_COPIED_BYTES
+"""The same with the nodes that are added later. Any further nodes share one."""
 
 _kept = ContextVar[list[Any]]("kept")  # of the snapshot that is being loaded
 
@@ -46,13 +43,23 @@ class OwnSettings:
     """The settings of the nodes of one class, of which `nodes` start.
 
     `config` has the settings that they share, and the originals of the others.
-    `max_nodes` has the number of copies that fit, for each large copied setting.
+    `shared` has the read-only values so far, by the original's id.
     """
 
-    def __init__(self, protocol: type, config: Any, nodes: int = ASSUMED_NODES) -> None:
+    def __init__(
+        self,
+        protocol: type,
+        config: Any,
+        nodes: int,
+        shared: dict[int, Any] | None = None,
+    ) -> None:
         self.config = config
         self._original = config  # so that its id, which drivers look up, stays its own
-        self.max_nodes: dict[str, int] = {}
+        self._protocol = protocol
+        self._shared = {} if shared is None else shared
+        self._max_copies = sys.maxsize
+        self._owners: set[str] = set()  # the names of the nodes that get copies
+        self._overflow: OwnSettings | None = None  # for the other nodes
         self._flat: dict[str, Any] = {}
         self._nested: _Snapshot | None = None
         self._watched: dict[str, Callable[[], _Content]] = {}
@@ -63,10 +70,18 @@ class OwnSettings:
             self._sort(mutable, max(SMALL_BYTES, MAX_COPIED_BYTES // max(1, nodes)))
         self._digests = {name: _digest(read) for name, read in self._watched.items()}
 
-    def for_node(self) -> Any:
+    def for_node(self, name: str) -> Any:
         """Return the settings of a node that starts or restarts."""
         if not self._flat and self._nested is None:
             return self.config
+        if name in self._owners or len(self._owners) < self._max_copies:
+            self._owners.add(name)
+            return self._copy()
+        if self._overflow is None:
+            self._overflow = OwnSettings(self._protocol, self._copy(), sys.maxsize)
+        return self._overflow.for_node(name)
+
+    def _copy(self) -> Any:
         own = copy.copy(self.config)
         for name, value in self._flat.items():
             force_setattr(own, name, copy.copy(value))
@@ -78,12 +93,16 @@ class OwnSettings:
         """Return the shared settings that have changed since the last call."""
         before = self._digests
         self._digests = {name: _digest(read) for name, read in self._watched.items()}
-        return [name for name in before if before[name] != self._digests[name]]
+        changed = [name for name in before if before[name] != self._digests[name]]
+        return changed + (self._overflow.take_changes() if self._overflow else [])
 
     def _sort(self, names: list[str], max_bytes: int) -> None:
         nested = {}  # pickled together: an object in two settings stays one object
         for name in names:
             value = getattr(self.config, name)
+            if id(value) in self._shared:
+                force_setattr(self.config, name, self._shared[id(value)])
+                continue
             try:
                 flat_bytes = _flat_bytes(value)
                 snapshot = None if flat_bytes else _Snapshot(value, self._named)
@@ -94,17 +113,33 @@ class OwnSettings:
             size = len(snapshot.data) if snapshot else flat_bytes
             if size > max_bytes:
                 writable: list[Any] = []
-                force_setattr(self.config, name, read_only(initial, {}, writable))
+                self._shared[id(value)] = read_only(initial, {}, writable)
+                force_setattr(self.config, name, self._shared[id(value)])
                 self._watched[name] = partial(_Content, writable, is_copy=True)
                 continue
             if size > SMALL_BYTES:
-                self.max_nodes[name] = MAX_GROWN_BYTES // size
+                self._max_copies = min(self._max_copies, MAX_GROWN_BYTES // size)
             if snapshot:
                 nested[name] = value
             else:
                 self._flat[name] = initial
         if nested:
             self._nested = _Snapshot(nested, self._named)
+
+
+class DriverSettings:
+    """For a driver without a cluster, whose nodes each bring a class and settings."""
+
+    def __init__(self) -> None:
+        self._known: dict[tuple[type, int], OwnSettings] = {}  # by a config's id
+        self._shared: dict[int, Any] = {}
+
+    def for_node(self, name: str, protocol: type, config: Any, nodes: int) -> Any:
+        """Return the settings of the last of `nodes` nodes."""
+        key = protocol, id(config)
+        if key not in self._known:
+            self._known[key] = OwnSettings(protocol, config, nodes, self._shared)
+        return self._known[key].for_node(name)
 
 
 def _digest(read: Callable[[], _Content]) -> bytes:

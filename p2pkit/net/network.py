@@ -29,7 +29,7 @@ from p2pkit.core.errors import brief
 from p2pkit.core.field_errors import encoder_of
 from p2pkit.faults import Plan
 from p2pkit.introspection.attributes import note_initial_attributes
-from p2pkit.introspection.own_settings import OwnSettings
+from p2pkit.introspection.own_settings import DriverSettings
 from p2pkit.net import streams
 from p2pkit.net.clocks import Epoch, wall_offset_s
 from p2pkit.net.datagrams import DatagramContext, DatagramNode
@@ -122,7 +122,7 @@ class Network:
     ) -> None:
         self.seed = seed
         self.on_record = on_record
-        self._settings: dict[tuple[type, int], OwnSettings] = {}  # by a config's id
+        self._settings = DriverSettings()
         self._on_lost_answer: Callable[..., None] | None = None  # set by a cluster
         self.outside = outside
         self.faults = Plan() if faults is None else faults
@@ -217,10 +217,8 @@ class Network:
             if _identity:
                 node.rng.seed(f"{self.seed}/{_identity}")
             if not _is_own:
-                key = protocol_class, id(config)
-                if key not in self._settings:
-                    self._settings[key] = OwnSettings(protocol_class, config)
-                config = self._settings[key].for_node()
+                nodes = len(self.nodes) + 1
+                config = self._settings.for_node(name, protocol_class, config, nodes)
             node.protocol = protocol_class(context, config)
             note_initial_attributes(node.protocol)
             if saved is not None:

@@ -52,7 +52,7 @@ from p2pkit.faults import Constant, Link, Packet, Plan, flip_one_bit
 from p2pkit.faults.model import DISCARDED
 from p2pkit.faults.retransmission import Retransmitter
 from p2pkit.introspection.attributes import note_initial_attributes
-from p2pkit.introspection.own_settings import OwnSettings
+from p2pkit.introspection.own_settings import DriverSettings
 from p2pkit.sim import interrupts
 from p2pkit.sim.storms import StormGuard
 
@@ -110,7 +110,7 @@ class Simulation:
     ) -> None:
         self.seed = seed
         self.on_record = on_record
-        self._settings: dict[tuple[type, int], OwnSettings] = {}  # by a config's id
+        self._settings = DriverSettings()
         self._on_lost_answer: Callable[..., None] | None = None  # set by a cluster
         self.epoch_s = 1_735_689_600.0  # a run begins on 1 January 2025
         self.faults = Plan() if faults is None else faults
@@ -158,10 +158,8 @@ class Simulation:
         if _identity:
             node.rng.seed(f"{self.seed}/{_identity}")
         if not _is_own:
-            key = protocol_class, id(config)
-            if key not in self._settings:
-                self._settings[key] = OwnSettings(protocol_class, config)
-            config = self._settings[key].for_node()
+            nodes = len(self.nodes) + 1
+            config = self._settings.for_node(name, protocol_class, config, nodes)
         node.run(protocol_class(context, config))
         if saved is not None:
             node.protocol.restore(saved)

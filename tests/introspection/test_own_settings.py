@@ -46,7 +46,7 @@ class Store(Local):
 
 
 def own_settings(protocol, config, nodes=1):
-    return OwnSettings(protocol, config, nodes).for_node()
+    return OwnSettings(protocol, config, nodes).for_node("a")
 
 
 class Box:
@@ -105,7 +105,7 @@ def copies_among(cluster):
 )
 def test_all_nodes_get_a_copy_or_none_does(size_bytes, nodes, copies):
     settings = OwnSettings(Store, Config(extra=np.zeros(size_bytes, "u1")), nodes)
-    own = [settings.for_node().extra for _ in range(nodes)]
+    own = [settings.for_node(str(number)).extra for number in range(nodes)]
 
     assert len(set(map(id, own))) == copies
     assert {array.flags.writeable for array in own} == {copies > 1}
@@ -127,13 +127,35 @@ def test_restarted_and_added_nodes_share_what_the_first_share(small_budget, extr
         assert copies_among(cluster) == 1
 
 
-def test_a_cluster_does_not_grow_beyond_the_copies_that_fit(small_budget):
+def test_a_cluster_grows_beyond_the_copies_that_fit(small_budget):
     with Cluster(Store, 2, carrier="virtual", extra=[0] * 1250) as cluster:
-        cluster.add(2)
-        with pytest.raises(ClusterError, match="setting extra, and only 4 copies fit"):
-            cluster.add(1)
+        cluster.add(6)
+        cluster.restart(0)
+        cluster.restart(7)
+        ids = [node.extra_id() for node in cluster]
 
-        assert copies_among(cluster) == len(cluster) == 4
+    assert [ids.count(x) for x in ids] == [1, 1, 1, 1, 4, 4, 4, 4]
+
+
+def test_closing_names_a_change_by_a_node_beyond_the_copies(small_budget):
+    cluster = Cluster(Counting, 2, carrier="virtual", extra=Box(0, bytes(10_000)))
+    cluster.add(3)
+    cluster[4].write(1)
+
+    with pytest.raises(ClusterError, match="changed the setting extra"):
+        cluster.close()
+
+
+def test_a_bare_driver_copies_a_large_setting_while_the_copies_fit(small_budget):
+    simulation = Simulation(seed=1)
+    config = Config(extra=[0] * 1250)
+    nodes = [
+        simulation.add(name, Store, ("127.0.0.1", 0), config=config)
+        for name in "abcdefgh"
+    ]
+    nodes[0].protocol.config.extra.append(1)
+
+    assert len({node.protocol.extra_id() for node in nodes}) == 5
 
 
 @pytest.mark.parametrize("carrier", ["virtual", "real"])
@@ -160,6 +182,17 @@ def test_the_nodes_of_a_bare_driver_have_their_own_settings():
     assert config.initial == {"x": [0]}
 
 
+def test_a_bare_drivers_nodes_share_a_large_value_of_several_configs(small_budget):
+    simulation = Simulation(seed=1)
+    table = np.zeros(30_000, "u1")
+    nodes = [
+        simulation.add(name, Store, ("127.0.0.1", 0), config=Config(extra=table))
+        for name in "abc"
+    ]
+
+    assert len({node.protocol.extra_id() for node in nodes}) == 1
+
+
 def test_a_table_of_large_files_is_copied_without_the_files():
     files = {"film": bytes(MAX_COPIED_BYTES)}
     own = own_settings(Store, Config(extra=files), 100).extra
@@ -171,10 +204,10 @@ def test_a_table_of_large_files_is_copied_without_the_files():
 
 def test_each_node_has_its_own_pandas_table():
     settings = OwnSettings(Store, Config(extra=pd.DataFrame({"a": [1, 2]})), 2)
-    table = settings.for_node().extra
+    table = settings.for_node("a").extra
     table.loc[0, "a"] = 7
 
-    assert list(settings.for_node().extra.a) == [1, 2]
+    assert list(settings.for_node("b").extra.a) == [1, 2]
 
 
 def test_a_class_can_refuse_to_be_copied():

@@ -343,17 +343,6 @@ class Population:
         """Return how many events each node has emitted since it last started."""
         return {name: node.counters.events for name, node in self.nodes.items()}
 
-    def do_require_room(self, nodes: int) -> None:
-        """Raise `ClusterError` if so many honest nodes' settings would fill memory."""
-        for name, max_nodes in self._settings[HONEST_KIND].max_nodes.items():
-            if nodes > max_nodes:
-                reason = (
-                    f"cannot grow to {nodes:,} nodes: each has its own copy of the "
-                    f"setting {name}, and only {max_nodes:,} copies fit. Start the "
-                    "cluster with more nodes, so that they share a read-only one"
-                )
-                raise ClusterError(reason)
-
     def do_changed_settings(self) -> list[str]:
         """Return the shared settings that nodes have changed since the last call."""
         return [name for own in self._settings.values() for name in own.take_changes()]
@@ -406,7 +395,7 @@ class Population:
                 name,
                 self.proxies.get(name, kind.protocol_class),
                 listen,
-                config=self._settings[number].for_node(),
+                config=self._settings[number].for_node(name),
                 saved=saved,
                 _identity=identity,
                 _is_own=True,

@@ -209,9 +209,6 @@ class ClusterRun:
             remedy = self._remedy("restart a node first")
             reason = f"no host process is left for new nodes: {remedy}"
             raise ClusterError(reason)
-        if first and not is_constant(self.task.config):
-            for host in self.hosts.responsive()[:1]:
-                self.hosts.request(host, "require_room", first + nodes)
         records = []
         listen = []
         for number in range(first, first + nodes):

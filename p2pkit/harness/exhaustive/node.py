@@ -153,7 +153,7 @@ class ModelNode:
         # As in a driver, the constructor draws the same values after each restart.
         rng.ids = rng.rounds = 0
         rng.begin_step(None, is_delivery=False)
-        config = self.spec.settings.for_node()
+        config = self.spec.settings.for_node(str(self.spec.me.address))
         self.protocol = self.spec.protocol(self.ctx, config)
         note_initial_attributes(self.protocol)
         rng.ids = max(rng.ids, before[0])
