@@ -36,6 +36,9 @@ MAX_COPIED_BYTES = 20_000_000
 MAX_GROWN_BYTES = 2 * MAX_COPIED_BYTES
 """The same with the nodes that are added later. Any further nodes share one."""
 
+CONTAINER_BYTES = 128
+"""Memory that a list, set or dictionary takes beyond its bytes in a pickle."""
+
 _kept = ContextVar[list[Any]]("kept")  # of the snapshot that is being loaded
 
 
@@ -110,7 +113,7 @@ class OwnSettings:
             except Exception:  # noqa: BLE001  # Python cannot copy it, so nodes share it
                 self._watched[name] = partial(_Content, value, is_copy=False)
                 continue
-            size = len(snapshot.data) if snapshot else flat_bytes
+            size = snapshot.size if snapshot else flat_bytes
             if size > max_bytes:
                 writable: list[Any] = []
                 self._shared[id(value)] = read_only(initial, {}, writable)
@@ -213,6 +216,10 @@ class _Snapshot(pickle.Pickler):
             self._kept: list[Any] = []
             self.dump(value)
             self.data = file.getvalue()
+        self.size = len(self.data)  # of a copy, roughly
+        if self.size > SMALL_BYTES:
+            kinds = [type(part) for _, part in self.memo.copy().values()]
+            self.size += CONTAINER_BYTES * sum(map(kinds.count, (dict, list, set)))
         self.clear_memo()
 
     def load(self) -> Any:

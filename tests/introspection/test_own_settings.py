@@ -387,6 +387,14 @@ def test_a_large_graph_is_read_only_for_many_nodes_but_its_copy_is_not(kind):
     assert nx.utils.graphs_equal(shared, graph)
 
 
+def test_a_graph_is_measured_by_its_memory_not_by_its_pickle():
+    graph = nx.gnm_random_graph(1000, 4000, seed=1)
+    settings = OwnSettings(Store, Config(extra=graph), 40)
+
+    assert 40 * len(pickle.dumps(graph)) < MAX_COPIED_BYTES
+    assert settings.for_node("a").extra is settings.for_node("b").extra
+
+
 @dataclass
 class Rate:
     hz: float
