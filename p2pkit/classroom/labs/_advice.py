@@ -26,6 +26,15 @@ def only_if(condition: object, reason: str, finding: Finding) -> Finding:
     return replace(finding, share=0.0, expected=NOT_TESTED, measured=reason, hint="")
 
 
+def builds_on(condition: object, reason: str, finding: Finding) -> Finding:
+    """Return a finding; as not tested if it fails and its `condition` is false.
+
+    A node that never stops also fails to stop for each rumor on its own, although it
+    may count them apart. Unlike `only_if`, this never changes what a finding earns.
+    """
+    return finding if finding.share else only_if(condition, reason, finding)
+
+
 def advice_needs(helper: Check) -> Callable[[Judge], Judge]:
     """Make a check point to that of the code it builds on, while that one fails."""
 

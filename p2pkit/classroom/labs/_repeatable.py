@@ -9,9 +9,8 @@ from p2pkit.harness import Finding, Run, Scenario, ask, play_whole, same_again
 from p2pkit.harness.scenarios.runner import StopCondition, first_difference
 
 CONTENTS_HINT = (
-    "does something come from the module `random`, from `os.urandom` or from the "
-    "clock, or is a variable left over from an earlier run? Use `self.ctx.rng` and "
-    "`self.ctx.now()`, and keep all state in `self`"
+    "randomness comes only from `self.ctx.rng` and time from `self.ctx.now()`, and "
+    "all state is in `self`, so that none is left over from an earlier run"
 )
 
 

@@ -110,4 +110,10 @@ def on_sockets(protocol: type[Any], scenario: Scenario, until: StopCondition) ->
 
 def verdict_on(run: Run, findings: Iterable[Finding], *pictures: Picture) -> Verdict:
     """Return a verdict that shows the seed and the last events of a run."""
-    return Verdict(tuple(findings), run.scenario.seed, run.last_events(), pictures)
+    return Verdict(
+        tuple(findings),
+        run.scenario.seed,
+        run.last_events(),
+        pictures,
+        can_trace=run._protocol is not None,
+    )

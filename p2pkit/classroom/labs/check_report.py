@@ -144,7 +144,7 @@ def verdict_html(check: Check, verdict: Verdict, points: float) -> str:
         parts.append(_details_html(title, list(verdict.events)))
     if verdict.share < 1 and verdict.events and verdict.can_replay:
         lines = text_html(". Add `code=True` to see which of your lines ran.")
-        lines = "" if check.kind == "sockets" else lines
+        lines = lines if verdict.can_trace and check.kind != "sockets" else ""
         code = f'`from p2pkit import watch; watch(lab.replay("{check.id}"))`'
         parts.append(f"<p>To step through this case: {text_html(code)}{lines}</p>")
     parts += [picture_html(picture) for picture in verdict.pictures]

@@ -69,7 +69,10 @@ def abridged(value: object) -> str:
     if len(text) <= MAX_VALUE_CHARS or isinstance(value, Text):
         return text
     size = f" ({_size(value)})" if isinstance(value, bytes | list | tuple) else ""
-    return f"{text[:MAX_VALUE_CHARS]}...{size}"
+    start = text[:MAX_VALUE_CHARS]
+    if isinstance(value, list | tuple) and ", " in start[MAX_VALUE_CHARS // 2 :]:
+        start = start.rpartition(", ")[0] + ", "  # half of a number is another number
+    return f"{start}...{size}"
 
 
 def _size(value: Sequence[Any]) -> str:
@@ -100,6 +103,25 @@ def contrast(actual: Any, expected: Any) -> tuple[str, str]:
     if start <= 0:
         return abridged(actual), abridged(expected)
     return _excerpt(first, start), _excerpt(second, start)
+
+
+def mismatch(actual: Iterable[object], expected: Iterable[object]) -> str:
+    """Return how two collections differ apart from their order; "" if they do not.
+
+    Examples
+    --------
+    >>> mismatch([3, 1, 1], [1, 2, 3])
+    'missing: [2]; not expected: [1]'
+    """
+    missing = list(expected)
+    surplus = []
+    for item in actual:  # which may not be hashable
+        if item in missing:
+            missing.remove(item)
+        else:
+            surplus.append(item)
+    parts = {"missing": missing, "not expected": surplus}
+    return "; ".join(f"{name}: {abridged(x)}" for name, x in parts.items() if x)
 
 
 def _first_difference(first: Sequence[Any], second: Sequence[Any]) -> int:

@@ -1,5 +1,6 @@
 """For common mistakes, each line of a report agrees with what the code did."""
 
+import re
 from dataclasses import replace
 
 import pytest
@@ -9,6 +10,7 @@ from p2pkit.classroom.labs import LabSession, find
 from p2pkit.classroom.labs.check_report import CheckReport
 from p2pkit.core import LabError
 from p2pkit.harness import LocalSubject, Verdict, ask
+from p2pkit.harness.scenarios.comparison import abridged
 from tests.classroom.labs.solutions import COURSE
 from tests.classroom.labs.solved_classes import names_of
 
@@ -233,6 +235,65 @@ def test_a_report_shows_what_the_code_did(slug, check_id, edit, text):
     assert text in repr(report(slug, check_id, names_with(slug, edit)))
 
 
+@pytest.mark.parametrize(
+    ("slug", "check_id", "edit", "claim"),
+    [
+        ("lab1_gossip", "2.2", ("monger", "replies <", "replies <="), "a cold rumor"),
+        ("lab1_gossip", "2.2", ("monger", "replies <", "replies <="), "each rumor has"),
+        (LAB5, "3.2", ("swim", "incarnation + 1", "incarnation"), "an old suspicion"),
+        ("lab8_swarm", "2.1", ("picker", "min(copies", "max(copies"), "ties are"),
+        ("lab9_volunteers", "1.1", ("voter", "agreeing >=", "agreeing >"), "a result"),
+        (
+            "lab13_project",
+            "4.1",
+            ("node", ".to_bytes(2)", ".to_bytes(2, 'little')"),
+            "a node that sent a query",
+        ),
+    ],
+)
+def test_right_code_is_not_blamed_for_an_earlier_failure(slug, check_id, edit, claim):
+    text = repr(report(slug, check_id, names_with(slug, edit)))
+
+    assert f"not tested: {claim}" in text
+
+
+def test_keys_in_another_order_are_not_shown_as_the_mistake():
+    names = names_with("lab3_chord")
+    right = names["handed_over"]
+    names["handed_over"] = lambda *args: right(*args)[:0:-1]
+
+    text = repr(report("lab3_chord", "1.2", names))
+
+    assert re.search(r"returned \d+ keys?; missing: \[\d+\]\n", text)
+
+
+def test_a_part_of_a_result_is_shown_as_a_part():
+    names = names_with(LAB6, ("read-headers", "port, 'big'", "port, 'little'"))
+
+    assert ":6881', ...}" in repr(report(LAB6, "1.1", names))
+
+
+def test_a_packet_with_swapped_ports_is_shown_without_advice_on_a_cluster():
+    slug = "lab11_packets"
+    swapped = "forge", "victim[1], dport=server[1]", "server[1], dport=victim[1]"
+
+    text = repr(report(slug, "3.1", names_with(slug, swapped)))
+
+    assert "returned one from ('127." in text
+    assert "cluster" not in text
+
+
+def test_a_field_that_is_always_wrong_is_reported_once():
+    slug = "lab11_packets"
+    names = names_with(slug, ("layer", "LEShortField", "ShortField"))
+
+    assert repr(report(slug, "1.1", names)).count("not met") == 1
+
+
+def test_a_long_list_is_cut_between_its_items():
+    assert abridged([1234567] * 50).endswith(" 1234567, ... (50 items)")
+
+
 def test_a_function_that_is_always_wrong_is_wrong_in_all_calls():
     names = {"distance": lambda a, b: -1, "bucket_number": lambda a, b: -1}
 
@@ -270,6 +331,20 @@ def test_a_replay_is_offered_only_if_a_node_ran():
 
     assert "replay" not in CheckReport(check, without_nodes, 0.0)._repr_html_()
     assert "replay" in report(LAB5, "1.1", silent)._repr_html_()
+
+
+@pytest.mark.parametrize(
+    ("slug", "check_id", "edit", "is_offered"),
+    [
+        ("lab13_project", "2.1", ("node", "[204, ", "[203, "), False),
+        ("lab2_search", "1.5", NO_HOP, True),
+    ],
+)
+def test_lines_are_offered_only_if_a_replay_has_them(slug, check_id, edit, is_offered):
+    html = report(slug, check_id, names_with(slug, edit))._repr_html_()
+
+    assert "lab.replay" in html
+    assert ("code=True" in html) == is_offered
 
 
 def test_a_replay_shows_what_a_given_method_changes():

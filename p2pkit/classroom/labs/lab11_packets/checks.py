@@ -1,5 +1,6 @@
 """The checks of lab 11: the layer, the ledger, spoofing, the detector, the defense."""
 
+from ipaddress import IPv4Address
 from statistics import fmean
 from typing import Any
 
@@ -28,6 +29,8 @@ from p2pkit.observe.capture.synthesis import datagram
 ETHERNET = 14
 IP = 20
 UDP = 8
+PLAIN_IPV4 = 0x45  # the first byte of an IP header without options
+UDP_PROTOCOL = 17
 NO_SUM = bytes(2)  # a UDP checksum that the receiver does not verify
 VICTIM = ("127.1.0.1", 7000)
 ATTACKER = ("127.1.0.2", 7000)
@@ -76,7 +79,8 @@ def dissects(subject: Subject, case: Case) -> Verdict:
         peers = tuple((f"192.0.2.{n}", rng.randrange(65_536)) for n in range(count))
         messages = Query(txid, count, rng.randbytes(8), agent), Peers(txid, peers)
         findings += [_rewritten(subject, message, count) for message in messages]
-    return _all_of(case, *findings)
+    failed = [finding for finding in findings if not finding.holds]
+    return _all_of(case, *(failed[:1] or findings))  # the first is the shortest
 
 
 def _rewritten(subject: Subject, message: Query | Peers, count: int) -> Finding:
@@ -126,6 +130,20 @@ def accounts(subject: Subject, case: Case) -> Verdict:
     return Verdict((sums, deduction(again)), case.seed)
 
 
+def _require_ends(data: bytes, ends: tuple[Address, Address]) -> None:
+    """Raise `LabError` for a UDP packet with another source or destination."""
+    if len(data) < IP + UDP or data[0] != PLAIN_IPV4 or data[9] != UDP_PROTOCOL:
+        return
+    source = str(IPv4Address(data[12:16])), int.from_bytes(data[20:22])
+    destination = str(IPv4Address(data[16:20])), int.from_bytes(data[22:24])
+    if (source, destination) != ends:
+        reason = (
+            "the packet from forge does not go from the victim to the server: "
+            f"forge{ends} returned one from {source} to {destination}"
+        )
+        raise LabError(reason)
+
+
 @check("3.1", "forge floods the victim", points=16, kind="one peer", names=("forge",))
 def amplifies(subject: Subject, case: Case) -> Verdict:
     net = f"127.{1 + case.seed % 250}"
@@ -134,8 +152,9 @@ def amplifies(subject: Subject, case: Case) -> Verdict:
     if not isinstance(data := subject.call("forge", *ends), bytes | bytearray):
         reason = f"forge returned {type(data).__name__}: return bytes(packet)"
         raise LabError(reason)
+    _require_ends(data := bytes(data), ends)
     try:  # a cluster's guard and a node's codec judge the packet; nothing is sent
-        validate_crafted(data := bytes(data), Targets(ends))
+        validate_crafted(data, Targets(ends))
         query = CODEC.decode(payload := data[IP + UDP :])
     except (P2PError, TypeError) as error:
         reason = f"the packet from forge would be dropped: {error}"

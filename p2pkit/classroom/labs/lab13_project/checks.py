@@ -7,6 +7,7 @@ from functools import partial, wraps
 from itertools import count, product
 from typing import Any
 
+from p2pkit.classroom.labs._advice import builds_on
 from p2pkit.classroom.labs._runs import also_visible, verdict_on
 from p2pkit.classroom.labs.check import Case, Judge, check, essential, together
 from p2pkit.classroom.labs.lab13_project.testbed import (
@@ -24,7 +25,13 @@ from p2pkit.core.value_text import counted
 from p2pkit.harness import Bands, Finding, Run, Subject, Verdict, apart, ask
 from p2pkit.harness.conformance.kademlia import KRPC, KrpcPeer
 from p2pkit.harness.conformance.rules import Deviation
-from p2pkit.harness.scenarios.comparison import Text, abridged, compare, returns
+from p2pkit.harness.scenarios.comparison import (
+    Text,
+    abridged,
+    compare,
+    mismatch,
+    returns,
+)
 from p2pkit.protocols.kademlia import krpc
 from p2pkit.protocols.kademlia.messages import Error, GetPeers, Ping, Query, Reply
 
@@ -79,10 +86,7 @@ def _differs(what: str, addresses: list[str] | None, nodes: Iterable[Any]) -> st
     """Describe how a result differs from the addresses of some nodes, in any order."""
     if addresses is None:
         return f"{what} gave no result in time"
-    wanted = Counter(map(where, nodes))
-    got = Counter(addresses)
-    parts = {"missing": [*wanted - got], "not expected": [*got - wanted]}
-    faults = "; ".join(f"{name}: {abridged(x)}" for name, x in parts.items() if x)
+    faults = mismatch(addresses, map(where, nodes))
     return faults and f"{what} gave {counted(len(addresses), 'result')}; {faults}"
 
 
@@ -215,7 +219,8 @@ def answers_find_node(subject: Subject, case: Case) -> Verdict:
     new.send(ping)
     bed.wait(5.0)
     kept.append(new.ctx)
-    findings.append(_rule("a node that sent a query becomes good", closest, own))
+    good = _rule("a node that sent a query becomes good", closest, own)
+    findings.append(builds_on(findings[0].holds, "its responses are wrong", good))
     claim = "pings with a node that pings back come to an end"
     heard = len(new.inbox)
     findings.append(ask(claim, heard <= 20, "at most 20 datagrams in 5 s", heard))
@@ -532,7 +537,8 @@ def withstands_attacks(subject: Subject, case: Case) -> Verdict:
     def judge(claim: str) -> Finding:
         return _rule(claim, ATTACKS[claim], Testbed(subject, case, is_joined=True))
 
-    return Verdict(tuple(apart(x, partial(judge, x)) for x in ATTACKS), case.seed)
+    findings = tuple(apart(x, partial(judge, x)) for x in ATTACKS)
+    return Verdict(findings, case.seed, can_trace=False)
 
 
 # Stage 9: a member of the network.

@@ -10,6 +10,7 @@ from typing import Any
 from p2pkit.classroom.labs._advice import (
     SOCKETS_ADVICE,
     advice_needs,
+    builds_on,
     first_advice_only,
     only_if,
 )
@@ -238,19 +239,21 @@ def accepts_on_quorum(subject: Subject, case: Case) -> Verdict:
     healed = _send_results(node, 4, [0], 0)
     more += _send_results(node, 4, range(5, 9), 0)  # an accepted value may be falsy
     once = _emits("a unit is decided once", "", ("results after a quorum", more, []))
+    counts = _emits(
+        f"it takes {quorum} equal results",
+        "a value is accepted as soon as `self.config.quorum` results have it",
+        (f"{quorum - 1} of {quorum} votes for 70 in unit 3", few, []),
+        (f"vote number {quorum} for 70 in unit 3", enough, [Accepted(3, 70)]),
+    )
+    differs = _emits(
+        "a result that differs does not help",
+        "each value has its own count of votes",
+        (f"one vote for 13 and {quorum - 1} for 0 in unit 4", split, []),
+        (f"vote number {quorum} for 0 in unit 4", healed, [Accepted(4, 0)]),
+    )
     findings = (
-        _emits(
-            f"it takes {quorum} equal results",
-            "a value is accepted as soon as `self.config.quorum` results have it",
-            (f"{quorum - 1} of {quorum} votes for 70 in unit 3", few, []),
-            (f"vote number {quorum} for 70 in unit 3", enough, [Accepted(3, 70)]),
-        ),
-        _emits(
-            "a result that differs does not help",
-            "each value has its own count of votes",
-            (f"one vote for 13 and {quorum - 1} for 0 in unit 4", split, []),
-            (f"vote number {quorum} for 0 in unit 4", healed, [Accepted(4, 0)]),
-        ),
+        counts,
+        builds_on(counts.holds, "it is wrong with equal results too", differs),
         only_if(enough, "it did not decide the unit at its quorum", once),
         _check_units_at_once(subject, case),
     )

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from statistics import fmean
 
-from p2pkit.classroom.labs._advice import only_if
+from p2pkit.classroom.labs._advice import builds_on, only_if
 from p2pkit.classroom.labs._deadlines import wait_longer
 from p2pkit.classroom.labs._runs import also_visible, play_each, verdict_on
 from p2pkit.classroom.labs.check import Case, check, deduction
@@ -155,7 +155,13 @@ def _check_cooling(subject: Subject, case: Case, give_known: GiveKnown) -> Verdi
         "stop at the k-th reply; they need not come in a row",
         2.0,
     )
-    still_known = "a cold rumor is still known"
+    claim = "a cold rumor is still known"
+    still_known = compare(claim, "knows(rumor) returned", knows, True, holds=False)
+    goes_on = f"it does not stop after {k} answers of Known"
+    if knows is True:
+        is_quiet = [packet.message for packet in again] == [Known(rumor)]
+        still_known = sends(claim, again, "one Known, and no copy", holds=is_quiet)
+        still_known = builds_on(stops.holds, goes_on, still_known)
     findings = (
         sends(
             f"with {counted(k - 1, 'answer')} of Known it goes on",
@@ -166,15 +172,8 @@ def _check_cooling(subject: Subject, case: Case, give_known: GiveKnown) -> Verdi
             holds=len(before) == 3,
         ),
         only_if(before, "it had stopped earlier", stops),
-        sends(
-            still_known,
-            again,
-            "one Known, and no copy",
-            holds=[packet.message for packet in again] == [Known(rumor)],
-        )
-        if knows is True
-        else compare(still_known, "knows(rumor) returned", knows, True, holds=False),
-        _counts_per_rumor(subject, case, give_known),
+        still_known,
+        builds_on(stops.holds, goes_on, _counts_per_rumor(subject, case, give_known)),
         _counts_replies_with_gaps(subject, case),
         _check_later_rumor(subject, case, give_known),
         apart(UNKNOWN_RUMOR, lambda: _ignores_unknown_rumor(subject, case)),

@@ -12,8 +12,15 @@ from p2pkit.classroom.labs.check import Case, check, essential
 from p2pkit.classroom.labs.lab3_chord import wire
 from p2pkit.core import Rng
 from p2pkit.core.driver import seeded
-from p2pkit.harness import Finding, Overlay, Subject, Verdict
-from p2pkit.harness.scenarios.comparison import Call, calls_of, compare_calls, returns
+from p2pkit.core.value_text import counted
+from p2pkit.harness import Finding, Overlay, Subject, Verdict, ask
+from p2pkit.harness.scenarios.comparison import (
+    Call,
+    call_text,
+    calls_of,
+    compare_calls,
+    mismatch,
+)
 
 RING_DEPS = ("Ring", "within")
 FINGERED_DEPS = ("Fingered", *RING_DEPS)
@@ -120,19 +127,32 @@ def hands_over_keys(subject: Subject, case: Case) -> Verdict:
         owner = ids[index + 1]
         held = sorted({new, (new + 1) % (1 << bits), *_keys(before, owner, bits, rng)})
         right = [key for key in held if _is_within(key, before, new, bits)]
-        findings.append(
-            returns(
-                f"the new node gets its keys {claim}",
-                subject,
-                "handed_over",
-                [(held, new, owner, before, bits, right)],
-                "it returns a list of the keys after the new node's predecessor, up to "
-                "and including its own id",
-                same=lambda got, keys: isinstance(got, list) and sorted(got) == keys,
-            )
-        )
+        cases = [(held, new, owner, before, bits, right)]
+        [call] = calls_of(subject, "handed_over", cases)
+        findings.append(_check_keys(f"the new node gets its keys {claim}", call))
     return Verdict(
         tuple(findings), case.seed, pictures=(_handover_overlay(ids, place),)
+    )
+
+
+def _check_keys(claim: str, call: Call) -> Finding:
+    """Require the expected keys in any order; show the missing and the surplus ones."""
+    rule = (
+        "it returns a list of the keys after the new node's predecessor, up to and "
+        "including its own id"
+    )
+    if not isinstance(call.result, list):
+        return compare_calls(claim, [call], rule, same=lambda *_: False)
+    if sorted(call.result) == call.expected:
+        return ask(claim, True)
+    _, new, _, before, _ = call.args
+    return ask(
+        claim,
+        False,
+        f"the {counted(len(call.expected), 'key')} in ({before}, {new}]",
+        f"{call_text(call.name, call.args)} returned "
+        f"{counted(len(call.result), 'key')}; {mismatch(call.result, call.expected)}",
+        rule,
     )
 
 

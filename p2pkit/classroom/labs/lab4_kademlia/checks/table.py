@@ -256,11 +256,12 @@ def _check_full_bucket(harness: Harness, k: int, order: list[int]) -> list[Findi
     pinged = [packet.to for packet in sent if isinstance(packet.message, Ping)]
     claim = "a full bucket pings only its least recently seen contact"
     rule = "at `self.config.k` contacts, the first is pinged, and stays meanwhile"
+    others = listed(sent, harness.node) if sent else "nothing"
     pings = ask(
         claim,
         pinged == [oldest.address] and len(sent) == 1,
         f"one Ping to {text(oldest.id)}",
-        f"apart from the Pong for a newcomer, {listed(sent, harness.node)}",
+        f"given a Ping from a newcomer, it sent {others} besides the Pong",
         rule,
         2.0,
     )

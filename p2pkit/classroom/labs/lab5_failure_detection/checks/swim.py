@@ -5,7 +5,7 @@ from collections.abc import Iterable
 from itertools import product
 from typing import Any
 
-from p2pkit.classroom.labs._advice import advice_needs, only_if
+from p2pkit.classroom.labs._advice import advice_needs, builds_on, only_if
 from p2pkit.classroom.labs._deadlines import deductions
 from p2pkit.classroom.labs._runs import also_visible
 from p2pkit.classroom.labs.check import ROUNDING, Case, check, deduction, essential
@@ -293,6 +293,7 @@ def _check_refutation(swim: type[Any], case: Case) -> list[Finding]:
         f"for suspect 4, suspect 2 and alive 5, it then spread {_states(old)}",
         "refute only what is as new as your incarnation",
     )
+    keeps = builds_on(refutes.holds, "it does not refute as required", keeps)
     keeps = only_if(old, "it spreads no update about itself", keeps)
     return [seen_in(harness.node, finding) for finding in (refutes, keeps)]
 

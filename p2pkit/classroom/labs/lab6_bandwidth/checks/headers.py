@@ -259,13 +259,20 @@ def _check_parsed(
     return compare_calls(claim, [_only(call, LENGTH_FIELDS) for call in calls], rule)
 
 
+class _SomeFields(dict[str, Any]):
+    """A part of a dictionary, which is shown as one."""
+
+    def __repr__(self) -> str:
+        return f"{super().__repr__()[:-1]}, ...}}" if self else "no such key"
+
+
 def _only(call: Call, names: Sequence[str]) -> Call:
     """Return a call of `read_headers` with only some fields of both dictionaries."""
     if not isinstance(call.result, dict) or call.expected is None:
         return call
     return call._replace(
-        result={name: call.result[name] for name in names if name in call.result},
-        expected={name: call.expected[name] for name in names},
+        result=_SomeFields({x: call.result[x] for x in names if x in call.result}),
+        expected=_SomeFields({x: call.expected[x] for x in names}),
     )
 
 

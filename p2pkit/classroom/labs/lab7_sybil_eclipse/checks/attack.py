@@ -127,7 +127,7 @@ def grinds_ids(subject: Subject, case: Case) -> Verdict:
             valid,
             "it returned no number of a key pair",
             compare(
-                "and those are the nearest to the key",
+                "the key pairs that it keeps are the nearest to the key",
                 what,
                 names,
                 sorted(gaps, key=gaps.__getitem__)[:slots],
