@@ -3,7 +3,7 @@
 import math
 import re
 import threading
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from copy import deepcopy
 from html import escape
 from itertools import product
@@ -259,7 +259,18 @@ def _draw_ghost(ax: Any, old: Any) -> list[Any]:
         if bar.get_data_transform() is old.transData:
             outline = bar.get_patch_transform().transform_path(bar.get_path())
             drawn += ax.plot(*outline.vertices.T, linewidth=1, **gray)
+    if drawn and not ax.get_autoscalex_on():
+        ax.set_xlim(_widened(ax.get_xlim(), old.get_xlim()))
+    if drawn and not ax.get_autoscaley_on():
+        ax.set_ylim(_widened(ax.get_ylim(), old.get_ylim()))
     return drawn
+
+
+def _widened(limits: Sequence[float], other: Sequence[float]) -> tuple[float, float]:
+    """Return an axis's limits, in their direction, so that they include `other`."""
+    low = min(*limits, *other)
+    high = max(*limits, *other)
+    return (low, high) if limits[0] <= limits[1] else (high, low)
 
 
 def _meaning(ax: Any) -> list[object]:

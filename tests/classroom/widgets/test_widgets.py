@@ -341,6 +341,21 @@ def test_only_the_previous_plot_stays_as_a_ghost(kind, monkeypatch):
         assert shown[-1].axes[0].get_ylim()[1] >= before
 
 
+@pytest.mark.slow
+def test_limits_that_a_plot_sets_make_room_for_its_ghost(monkeypatch):
+    shown = []
+    monkeypatch.setattr(output, "image", lambda figure: shown.append(figure) or "")
+
+    def draw(ax, a):
+        ax.plot([0, a], [0, a])
+        ax.set(xlim=(0, a), ylim=(a, 0))
+
+    move(Explore(draw, a=[200, 20]).widget(), 1)
+
+    (ax,) = shown[-1].axes
+    assert (ax.get_xlim(), ax.get_ylim()) == ((0, 200), (200, 0))
+
+
 @pytest.mark.parametrize(
     "draw",
     [
