@@ -7,7 +7,14 @@ from typing import TYPE_CHECKING, Any
 from msgspec.structs import replace
 
 from p2pkit.cluster.packets.attackers import add_attackers, forge
-from p2pkit.core import NO_TIMER, LocalProtocolError, P2PError, RequestTimeout, brief
+from p2pkit.core import (
+    NO_TIMER,
+    ClusterError,
+    LocalProtocolError,
+    P2PError,
+    RequestTimeout,
+    brief,
+)
 from p2pkit.core.description import (
     Attack,
     Call,
@@ -115,13 +122,32 @@ class ScriptRunner:
 
         return carrier.call_at(carrier.now() + delay_s, on_timer)
 
+    def _call(
+        self, node: int, verb: str, args: tuple[Any, ...], kwargs: dict[str, Any]
+    ) -> Future[Any]:
+        """Call a node's method; if the node is down, advise a control of the page."""
+        record = self._run.record_of(node)
+        try:
+            return self._run.call(node, verb, args, kwargs, self._cause)
+        except ClusterError:
+            can_restart = self._run.carrier.can_restart
+            if record.state == "alive" or record.absence or not can_restart:
+                raise
+            is_paused = record.state == "paused"
+            state, button = ("frozen", "Resume") if is_paused else ("down", "Restart")
+            reason = (
+                f"{record.name} is {state} and cannot {verb}: "
+                f"select another node, or press {button} at {record.name}"
+            )
+            raise ClusterError(record.with_cause(reason)) from None
+
     def _begin(self, request: Any) -> Future[Any]:
         run = self._run
         done = Future[Any]()
         try:
             match request:
                 case Call(node, str(verb), args, kwargs):
-                    return run.call(node, verb, args, dict(kwargs), self._cause)
+                    return self._call(node, verb, args, dict(kwargs))
                 case Call(node, function, args):
                     record = run.record_of(node)
                     command = record.name, function, args, self._cause

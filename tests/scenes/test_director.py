@@ -76,6 +76,18 @@ def test_default_description_has_typed_methods_and_no_workload():
         assert [row["nodes"] for row in it.tables(0)[0]["rows"]] == [["n01"], ["n02"]]
 
 
+@pytest.mark.parametrize(
+    ("fault", "button"), [("kill", "Restart"), ("pause", "Resume")]
+)
+def test_an_action_at_a_stopped_node_advises_a_control_of_the_page(fault, button):
+    with Cluster(Plain, 3, carrier="virtual", seed=1) as cluster:
+        getattr(cluster, fault)(1)
+
+        advice = f"cannot echo: select another node, or press {button} at n01"
+        with pytest.raises(P2PError, match=advice):
+            director(cluster).act("echo", 1, data="ab")
+
+
 def test_hints_are_shown_only_where_their_scene_runs():
     hints = ["Pause the workload."]
     with_workload = described(hints=hints, scene=Scene(slow))
