@@ -1,5 +1,7 @@
 """Replaying frames reproduces the scene, even after merging or evicting frames."""
 
+from functools import reduce
+
 import msgspec
 import pytest
 from hypothesis import given
@@ -12,6 +14,7 @@ from p2pkit.observe.frames import (
     Frame,
     Mark,
     NodeFrame,
+    NodeLook,
     Note,
     Scene,
     merged,
@@ -33,6 +36,7 @@ HOLDINGS = st.builds(
     pieces=st.just(1),
     count=st.just(2),
 )
+LOOKS = st.builds(NodeLook, at=st.just(0.5), badge=st.sampled_from(["a", "b"]))
 MARKS = st.builds(
     Mark,
     kind=st.sampled_from(["message", "step"]),
@@ -52,19 +56,23 @@ NOTES = st.builds(
 @st.composite
 def frame_lists(draw):
     """Generate a sequence of frames, each a valid delta from the previous one."""
-    frames, at_s, edges = [], 0.0, set()
+    frames, at_s, edges, present = [], 0.0, set(), set()
     for number in range(1, draw(st.integers(1, 6)) + 1):
         at_s += draw(st.floats(0, 1))
         nodes = {one.name: one for one in draw(st.lists(NODES, max_size=3))}
         linked = draw(st.sets(EDGES, max_size=5)) - edges
         unlinked = draw(st.sets(EDGES, max_size=5)) & edges
         edges = (edges | linked) - unlinked
+        gone = draw(st.sets(NAMES, max_size=2)) - set(nodes)
+        present = (present | set(nodes)) - gone
+        looks = draw(st.dictionaries(NAMES, LOOKS))
         frames.append(
             Frame(
                 number=number,
                 at_s=at_s,
                 nodes=tuple(nodes.values()),
-                gone=tuple(draw(st.sets(NAMES, max_size=2)) - set(nodes)),
+                gone=tuple(gone),
+                looks={name: looks[name] for name in looks if name in present},
                 linked=tuple(linked),
                 unlinked=tuple(unlinked),
                 marks=tuple(draw(st.lists(MARKS, max_size=2))),
@@ -146,6 +154,28 @@ def test_merged_frames_have_the_same_effect_and_count_each_message(frames, most)
     assert scene_from([one]) == scene_from(frames)
     assert count_messages([one]) == count_messages(frames)
     assert len(frames) == 1 or len(one.marks) <= most
+
+
+@pytest.mark.slow
+@given(frame_lists(), st.data())
+def test_any_run_of_frames_can_be_merged_on_top_of_the_earlier_ones(frames, data):
+    start = data.draw(st.integers(0, len(frames) - 1))
+    whole = reduce(lambda older, newer: merged(older, newer, 0), frames[start:])
+
+    scene = scene_from([*frames[:start], whole])
+
+    assert scene == scene_from(frames)
+    assert set(scene.looks) <= set(scene.nodes)
+
+
+def test_a_node_that_is_gone_and_returns_has_lost_its_look():
+    node = NodeFrame("ada", 1, ("127.1.0.1", 6881), "alive")
+    first = Frame(number=1, at_s=1.0, nodes=(node,), looks={"ada": NodeLook(0.5)})
+    left = Frame(number=2, at_s=2.0, gone=("ada",))
+    back = Frame(number=3, at_s=3.0, nodes=(node,))
+
+    assert scene_from([merged(first, left, 0)]).living_looks() == {}
+    assert scene_from([first, merged(left, back, 0)]) == scene_from([first, left, back])
 
 
 def test_merge_omits_edge_that_was_added_then_removed():

@@ -381,10 +381,12 @@ def _start_thread(work: Callable[[], None]) -> None:
 
 
 def _list_latest(nodes: list[NodeRecord]) -> str:
-    text = ", ".join(map(_marked_name, reversed(nodes[-MAX_LISTED:]))) or "none yet"
-    if earlier := nodes[:-MAX_LISTED]:
-        text += f" and {len(earlier)} more"
-    if down := sum(node.state == "dead" for node in earlier):
+    """Name the nodes that are down or away, and then the latest to join."""
+    ranked = sorted(nodes[::-1], key=lambda node: node.state == "alive")
+    text = ", ".join(map(_marked_name, ranked[:MAX_LISTED])) or "none yet"
+    if others := ranked[MAX_LISTED:]:
+        text += f" and {len(others)} more"
+    if down := sum(node.state == "dead" for node in others):
         text += f" ({down} down)"
     return text
 

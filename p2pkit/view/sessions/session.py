@@ -10,7 +10,7 @@ and `pump` reads what it has missed from its cluster's backlog.
 
 import threading
 from collections.abc import Callable, Mapping
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from math import inf
 from typing import Any, NamedTuple, Protocol
 from weakref import WeakSet
@@ -58,6 +58,8 @@ FOLLOW_S = 0.3
 
 ENDED_TEXT = "The cluster is closed; this is its recording."
 
+FAILED_TEXT = "This view has stopped after an error ({}): watch the cluster again."
+
 SUSPENDED_TEXT = "A later cell watches this cluster; this is the recording until then."
 
 
@@ -96,6 +98,7 @@ class Session:
     ) -> None:
         self.settings = settings
         self.has_ended = False
+        self.ended_text = ENDED_TEXT
         self.menu: ProtocolMenu | None = None
         self.guide: dict[str, Any] | None = None  # each view plays it first
         self.on_end: Callable[[], object] = lambda: None
@@ -346,17 +349,24 @@ class Session:
 
     def end(self) -> None:
         """Close the feed, and tell the views that no more frames will come."""
-        try:
+        with ExitStack() as stack:  # each step runs, even if an earlier one fails
+            stack.callback(self.on_end)
+            stack.callback(self._tell_end)
+            stack.callback(self._store_last_moments)
+            stack.callback(lambda: self._feed.close())
             self._follow_now()
             self._draw_earlier()
-        finally:
-            self._feed.close()
-            self._store_last_moments()
-            with self._lock:
-                if not self.has_ended:
-                    self.has_ended = True
-                    self.broadcast({"type": "ended", "text": ENDED_TEXT})
-            self.on_end()
+
+    def note_failure(self, error: Exception) -> None:
+        """Make an error of the view itself the reason that `end` gives."""
+        if self.ended_text == ENDED_TEXT and not self.has_ended:
+            self.ended_text = FAILED_TEXT.format(type(error).__name__)
+
+    def _tell_end(self) -> None:
+        with self._lock:
+            if not self.has_ended:
+                self.has_ended = True
+                self.broadcast({"type": "ended", "text": self.ended_text})
 
     def _store_last_moments(self) -> None:
         """Store the frames that the closed feed still holds, and the final time."""
@@ -388,7 +398,7 @@ class Session:
         with self._lock:
             port.send(self.hello_text())
             if not self.is_live:
-                text = ENDED_TEXT if self.has_ended else SUSPENDED_TEXT
+                text = self.ended_text if self.has_ended else SUSPENDED_TEXT
                 port.send(messages.encode_json({"type": "ended", "text": text}))
             self.subscribe(port)
 

@@ -130,8 +130,9 @@ class SessionThreads:
     def _stopping_on_error(self) -> Iterator[None]:
         try:
             yield
-        except Exception:  # the cluster's other views go on
+        except Exception as error:  # the cluster's other views go on
             logging.getLogger("p2pkit").exception("the live view has stopped")
+            self._session.note_failure(error)
             self.stop()
 
     def _count_pump(self) -> None:

@@ -60,10 +60,10 @@ class Scene {
     this.meters = frame.meters ?? this.meters;
     this.legend = frame.legend ?? this.legend;
     this.samples = extended(this.samples, frame.samples ?? []);
+    for (const name of frame.gone) for (const byName of [this.nodes, this.looks]) byName.delete(name);
     for (const entry of Object.entries(frame.looks ?? {})) this.looks.set(...entry);
     if (frame.legend || Object.keys(frame.looks ?? {}).length) this.lookedAt = frame.number;
     for (const node of frame.nodes) this.putNode(node);
-    for (const name of frame.gone) for (const byName of [this.nodes, this.looks]) byName.delete(name);
     for (const [source, target, kind] of frame.unlinked) this.unlink(source, target, kind);
     for (const [source, target, kind] of frame.linked) this.link(source, target, kind);
     for (const note of frame.notes) this.notes.set(`${note.at_s} ${note.text}`, note);

@@ -101,6 +101,8 @@ def test_the_list_of_students_says_who_is_down_and_why(hall):
     hall.room.restart("Ben")
     hall.join("Ada")
     assert students(hall) == "Zoe (away), Ben, Ada"
+    hall.room.kill("Ada")
+    hall.until(lambda: students(hall) == "Zoe (away), Ada (dead), Ben")
 
 
 def test_a_guest_cannot_choose_the_words_for_her_absence(hall):

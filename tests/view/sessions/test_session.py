@@ -176,6 +176,24 @@ def test_key_marker_matches_static_picture_until_cleared(session, cluster):
     assert KEY_MARKER not in session.hello()["places"]
 
 
+def test_a_view_that_has_failed_does_not_say_that_its_cluster_is_closed(
+    session, monkeypatch, caplog
+):
+    def fail():
+        raise KeyError("ada")
+
+    client, late = FakeClient(), FakeClient()
+    session.join(client)
+
+    monkeypatch.setattr(session, "refresh", fail)
+
+    client.wait_for(lambda one: one["type"] == "ended")
+    session.join(late)
+    for one in client, late:
+        assert "stopped after an error (KeyError)" in one.of("ended")[0]["text"]
+    assert "the live view has stopped" in caplog.text
+
+
 def test_closing_the_cluster_ends_the_view_with_a_message(session, cluster):
     client, late = FakeClient(), FakeClient()
     session.join(client)
