@@ -115,6 +115,8 @@ def on_post_build(config: Any) -> None:
     """Put the playground, if it was built, in place of the page that stands for it."""
     if (PLAYGROUND / "playground.html").is_file():
         shutil.copytree(PLAYGROUND, config.site_dir, dirs_exist_ok=True)
+        with_links = ROOT / "docs" / "playground" / "page.html"
+        shutil.copyfile(with_links, Path(config.site_dir, "playground.html"))
 
 
 def _redirect(address: str) -> str:

@@ -6,6 +6,7 @@ their absence leaves the playground out, unless P2PKIT_REQUIRE_PLAYGROUND is set
 
 import json
 import os
+import re
 import shutil
 import sys
 from pathlib import Path
@@ -23,6 +24,9 @@ from p2pkit.view import browser
 from p2pkit.view.sessions.messages import encode_json
 
 SOURCE = ROOT / "docs" / "playground"
+
+_SITE_LINK = re.compile(r'<a href="\w+\.html">(.*?)</a>')
+"""A link that only works inside the site, where `hooks` restores it."""
 
 ACE_FILES = (
     "ace.js",
@@ -58,7 +62,8 @@ def build() -> None:
     write_frames(folder)
     write_catalog(folder, sizes)
     # Last, because this file says that the playground is complete.
-    shutil.copyfile(SOURCE / "page.html", PLAYGROUND / "playground.html")
+    page = _SITE_LINK.sub(r"\1", (SOURCE / "page.html").read_text("utf-8"))
+    (PLAYGROUND / "playground.html").write_text(page, "utf-8")
 
 
 def write_frames(folder: Path) -> None:

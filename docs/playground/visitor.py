@@ -45,6 +45,8 @@ _REFUSED_MODULES = {
     **dict.fromkeys(("multiprocessing", "subprocess", "threading"), _NO_THREADS),
 }
 
+_UNSENDABLE = "cannot send this message"
+
 _LINE_IN_TEXT = re.compile(
     rf'"{FILE}", line (\d+)|line (\d+) of {FILE}|loop forever, at line (\d+)'
 )
@@ -190,6 +192,8 @@ def definition_line(text: str) -> int | None:
 
     A wrong definition fails in the code that uses it, so no traceback has its line.
     """
+    if _UNSENDABLE in text:  # the message is wrong, not the method that returned it
+        return None
     try:
         tree = ast.parse("".join(linecache.getlines(FILE)))
     except SyntaxError, ValueError:

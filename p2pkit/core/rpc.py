@@ -135,7 +135,7 @@ class Rpc:
             self._protocol.ctx.send(to, replace(reply, tid=request.tid))
         except WrongFieldType as error:
             handler = f"{type(self._protocol).__name__}.receive"
-            reason = f"{handler} answered a {type(request).__name__}, and {error}"
+            reason = f"{handler} replied to {type(request).__name__}, and {error}"
             raise WrongFieldType(reason) from None
         except LocalProtocolError as error:
             if type(reply) not in getattr(self._protocol.codec, "types", ()):

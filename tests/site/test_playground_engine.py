@@ -171,6 +171,18 @@ def test_an_error_in_the_scenario_names_its_line(code):
     assert scenario.splitlines()[error["line"] - 1] == code
 
 
+def test_a_reply_with_a_wrong_field_does_not_mark_the_line_of_receive():
+    choice = CHOICES["flooding"]
+    source = choice.source.replace(
+        '"""The peer has added the link."""', "count: int = 0"
+    ).replace("return Accept()", 'return Accept(count="x")')
+
+    error, *_ = of(engine.replies("flooding", source, choice.seed), "error")
+
+    assert "replied to Connect" in error["text"]
+    assert error["line"] is None
+
+
 def test_both_classes_run_the_visitors_scenario():
     scenario = (
         "from p2pkit import Cluster\n"

@@ -116,6 +116,7 @@ export class Runner {
       case "code":
         return this.onCode(message);
       case "verdict":
+        this.run.hasFailedCheck = !message.ok;
         return showVerdict(message);
       case "overlay":
         return this.onOverlay();
@@ -168,7 +169,8 @@ export class Runner {
     if (digest) result.dataset.digest = digest; // of all messages, to compare with a run on CPython
     if (!this.isLive) showStatus(run.hasLines ? "The run failed." : "The run failed. This is an earlier picture.");
     else if (run.isOutdated) showStatus(OUTDATED);
-    else showStatus(run.hasError ? "Finished with an error." : "Finished.");
+    else if (run.hasError) showStatus("Finished with an error.");
+    else showStatus(run.hasFailedCheck ? "Finished, but a check failed." : "Finished.");
     if (run.hasError && !run.isComparison) reveal("error"); // a comparison tells of it in its first line
   }
 }
