@@ -13,9 +13,16 @@ from p2pkit.systems.privacy.protocol.dandelion import Stemmed
 STEPS = {}
 FAR_SIDE = ["n08", "n09", "n10", "n11"]
 
+PICKS = ("n03", "n05"), ("n06", "n01"), ("n02", "n07"), ("n04", "n02"), ("n07", "n04")
+"""Pairs of nodes that a user may pick where a hint names none."""
+
 
 def hints(scene, *beginnings):
-    """Register a function that carries out all hints of a scene, in their order."""
+    """Register a function that carries out all hints of a scene, in their order.
+
+    It gets the user and one of `PICKS`. It pauses the workload, and changes an action's
+    default, only where a hint says so.
+    """
     return lambda steps: STEPS.setdefault(scene, (beginnings, steps))
 
 
@@ -24,7 +31,7 @@ def cells(rows):
 
 
 @hints("turn", "Select a node behind", "Call from one port-", "Call from one symm")
-def _(user):
+def _(user, first, second):
     for nat, way in (("port-restricted", "directly"), ("symmetric", "TURN relay")):
         caller, callee, *_ = user.colored(f"{nat} NAT")
         assert way in user.act("call", caller, peer=callee)
@@ -33,7 +40,7 @@ def _(user):
 
 
 @hints("eclipse", "Start the attack", "Set the defense one per", "Stop the attack")
-def _(user):
+def _(user, first, second):
     def last_reads(found):
         latest = [x for x in director(user.cluster).outcomes if x.name == "workload"]
         return [x.text[0] for x in latest[-3:]] == [str(found)] * 3
@@ -48,47 +55,50 @@ def _(user):
 
 
 @hints("crdt", "Partition the network, increment", "Add milk")
-def _(user):
+def _(user, first, second):
     user.do("partition", nodes=FAR_SIDE)
-    for node in ("n00", "n11"):
-        assert user.act("increment", node, counter="mine").endswith("counts 1.")
+    for node in (first, "n11"):
+        assert user.act("increment", node).endswith("counts 1.")
+        user.wait(4)
     user.do("heal")
-    user.until(lambda: {one.count(b"mine") for one in user.cluster} == {2})
-    user.act("add", "n00")
+    user.until(lambda: {look.badge for look in user.looks.values()} == {"2 likes"})
+    assert "cart is {milk}" in user.act("add", first)
     user.do("partition", nodes=FAR_SIDE)
     user.act("add", "n11")
-    assert "milk" not in user.act("remove", "n00").partition(";")[2]
+    assert "milk" not in user.act("remove", first).partition(";")[2]
     user.do("heal")
-    user.until(lambda: all(b"milk" in one.elements(b"cart") for one in user.cluster))
+    user.until(lambda: all(any(look.cells) for look in user.looks.values()))
+    name, _, value = cells(user.table(first, "Replica"))[0]
+    assert (name, "milk" in value) == ("cart", True)
 
 
 @hints("dandelion", "Pause the workload and publish", "Kill the next node")
-def _(user):
+def _(user, first, second):
     user.pause_workload()
     hops = set()
     for text in ("one", "two"):
-        user.act("publish", "n03", text=text)
-        hops |= {x[0][1] for x in user.trails if x[0][0] == "n03" and not x[3]}
+        user.act("publish", first, text=text)
+        hops |= {x[0][1] for x in user.trails if x[0][0] == first and not x[3]}
     (hop,) = hops
     user.do("kill", node=hop)
-    assert "n03 diffused it" in user.act("publish", "n03", text="three")
-    assert user.cluster.trace.of(Stemmed)[-1].node == "n03"
+    assert f"{first} diffused it" in user.act("publish", first, text="three")
+    assert user.cluster.trace.of(Stemmed)[-1].node == first
 
 
 @hints("onion", "Pause the workload and send", "Kill that guard")
-def _(user):
+def _(user, first, second):
     user.pause_workload()
     guards = set()
     for _ in range(3):
-        user.act("send", "n03", to="n05")
+        user.act("send", first, to=second)
         guards.update(user.colored("guard"))
     (guard,) = guards
     user.do("kill", node=guard)
-    assert "no receipt" in user.act("send", "n03", ok=False, to="n05")
+    assert "no receipt" in user.act("send", first, ok=False, to=second)
 
 
 @hints("storage", "Kill two of the four", "Wait a minute")
-def _(user):
+def _(user, first, second):
     for node in user.colored("data fragment"):
         user.do("kill", node=node)
     assert not user.colored("data fragment")
@@ -97,15 +107,15 @@ def _(user):
 
 
 @hints("ipfs", "Add a file", "Kill the node that added")
-def _(user):
-    user.act("add", "n01")
-    assert "hello" in user.act("get", "n02")
-    user.do("kill", node="n01")
-    assert "hello" in user.act("get", "n03")
+def _(user, first, second):
+    user.act("add", first)
+    assert "hello" in user.act("get", second)
+    user.do("kill", node=first)
+    assert "hello" in user.act("get", "n00")
 
 
 @hints("edonkey", "Select n00", "Download 'ember'", "Kill n00 and search")
-def _(user):
+def _(user, first, second):
     assert user.table("n00", "Index")
     low = [row[0] for row in cells(user.table("n00", "Clients")) if row[2] == "yes"]
     assert sorted(low) == user.colored("low ID (firewalled)") == ["n04", "n08"]
@@ -113,7 +123,7 @@ def _(user):
     assert user.cluster.counters_of(4).received["CallbackRequested"].messages
     user.do("kill", node="n00")
     user.wait(1)
-    user.act("search", "n01", ok=False)
+    user.act("search", first, ok=False)
 
 
 def freeze_at_a_task(cluster, volunteer):
@@ -126,13 +136,13 @@ def freeze_at_a_task(cluster, volunteer):
 
 
 @hints("boinc", "Make a volunteer lie", "Kill a volunteer")
-def _(user):
-    user.act("become", "n03")
-    user.until(lambda: "outvoted" in user.looks["n03"].cells)
-    credit = user.looks["n03"].badge
+def _(user, first, second):
+    user.act("become", first)
+    user.until(lambda: "outvoted" in user.looks[first].cells)
+    credit = user.looks[first].badge
     user.wait(5)
-    assert user.looks["n03"].badge == credit
-    victim = user.until(lambda: [x for x in user.colored("computing") if x != "n03"])[0]
+    assert user.looks[first].badge == credit
+    victim = user.until(lambda: [x for x in user.colored("computing") if x != first])[0]
     task = user.until(lambda: freeze_at_a_task(user.cluster, victim))
     user.do("kill", node=victim)
     trace = user.cluster.trace
@@ -151,7 +161,7 @@ def _(user):
 
 
 @hints("updates", "Kill n05", "Pause the workload, release")
-def _(user):
+def _(user, first, second):
     user.do("kill", node="n05")
     user.wait(4)
     missed = user.cluster[0].inspect()["version"]
@@ -163,15 +173,15 @@ def _(user):
 
 
 @hints("bittorrent", "Select a leecher", "Set a leecher's", "Pause the workload")
-def _(user):
+def _(user, first, second):
     def uploads():
-        rows = cells(user.table("n03", "Choke state"))
+        rows = cells(user.table(first, "Choke state"))
         return [row for row in rows if row[2].startswith("unchoked")]
 
     user.until(uploads)
-    user.act("set_strategy", "n03")
+    user.act("set_strategy", first)
     user.until(lambda: not uploads(), 5)
-    assert user.colored("free rider") == ["n03"]
+    assert user.colored("free rider") == [first]
     user.do("work", on=False)
     user.until(lambda: len(user.colored("seeder")) > 1, 60, 1)
     user.do("kill", node="n00")
@@ -179,31 +189,32 @@ def _(user):
 
 
 @hints("tracker", "Select n00", "Kill n00")
-def _(user):
+def _(user, first, second):
     user.wait(5)
     assert sum(len(row["nodes"]) for row in user.table("n00", "Swarms")) == 11
     user.do("kill", node="n00")
-    assert "does not answer" in user.act("announce", "n01", ok=False)
+    assert "does not answer" in user.act("announce", first, ok=False)
 
 
 @hints("stream", "Select a viewer", "Partition the network")
-def _(user):
+def _(user, first, second):
     user.wait(5)
-    assert user.table("n05", "Playback")
-    assert "yes" in [row[2] for row in cells(user.table("n05", "Chunk exchange"))]
+    assert user.table(second, "Playback")
+    assert "yes" in [row[2] for row in cells(user.table(second, "Chunk exchange"))]
     user.do("partition", nodes=FAR_SIDE)
     user.until(lambda: set(FAR_SIDE) <= set(user.colored("stalled viewer")))
 
 
 @hints("bitcoin", "Pause the workload, pay", "Partition off")
-def _(user):
+def _(user, first, second):
     user.pause_workload()
-    user.act("pay", "n00", to="n05")
+    user.act("pay", first, to=second)
     user.until(lambda: all(one.cells for one in user.looks.values()))
-    user.act("mine", "n01")
+    user.act("mine", first)
     user.until(lambda: not any(one.cells for one in user.looks.values()))
-    user.do("partition", nodes=["n11", *user.table("n11", "Peers")[-1]["nodes"]])
-    user.act("mine", "n01")
+    side = ["n11", *user.table("n11", "Peers")[-1]["nodes"]]
+    user.do("partition", nodes=side)
+    user.act("mine", second if first in side else first)
     user.act("mine", "n11", blocks="2")
     longer = user.cluster[11].inspect()["tip"]
     user.do("heal")
@@ -211,9 +222,9 @@ def _(user):
 
 
 @hints("kademlia", "Select a node and look", "Point at a row", "Put a value")
-def _(user):
-    closest = re.findall(r"n\d\d", user.act("lookup", "n03"))[1:]
-    assert all(row["nodes"] for row in user.table("n03", "k-buckets")[:2])
+def _(user, first, second):
+    closest = re.findall(r"n\d\d", user.act("lookup", first))[1:]
+    assert all(row["nodes"] for row in user.table(first, "k-buckets")[:2])
     reader = next(x.name for x in user.cluster if x.name not in closest)
     user.act("put", reader)
     user.do("kill", node=closest[0])
@@ -221,43 +232,45 @@ def _(user):
 
 
 @hints("chord", "Select a node and look", "Point at the rows", "Kill a node")
-def _(user):
-    assert "owns it" in user.act("lookup", "n03")
-    assert all(row["nodes"] for row in user.table("n03", "Finger table"))
-    first, second, *_ = user.table("n03", "Ring")[1]["nodes"]
-    user.do("kill", node=first)
-    user.until(lambda: user.table("n03", "Ring")[1]["nodes"][0] == second, 60, 1)
+def _(user, first, second):
+    assert "owns it" in user.act("lookup", first)
+    assert all(row["nodes"] for row in user.table(first, "Finger table"))
+    successor, spare, *_ = user.table(first, "Ring")[1]["nodes"]
+    user.do("kill", node=successor)
+    user.until(lambda: user.table(first, "Ring")[1]["nodes"][0] == spare, 60, 1)
 
 
-@hints("dynamo", "Pause the workload, put", "Kill one replica")
-def _(user):
+@hints("dynamo", "Pause the workload, put", "Kill one of those")
+def _(user, first, second):
     user.pause_workload()
-    user.act("put", "n00")
+    user.act("put", first)
     user.wait(1)
     *victims, last = user.colored("has the latest write")
     assert len(victims) == 2
     user.do("kill", node=victims[0])
-    assert "'milk'" in user.act("get", last)
+    assert "select another node" in user.act("get", victims[0], ok=False)
+    reader = next(node for node in (first, second, last) if node not in victims)
+    assert "'milk'" in user.act("get", reader)
     user.do("kill", node=victims[1])
-    assert "needs 2 replicas" in user.act("get", last, ok=False)
+    assert "needs 2 replicas" in user.act("get", reader, ok=False)
 
 
 @hints("rumor", "Publish a rumor", "Add 30 % packet loss")
-def _(user):
+def _(user, first, second):
     user.isolate_picture()
     for text, loss in (("hello", 0), ("hello 2", 0.3)):
         user.do("loss", value=loss)
-        said = user.act("publish", "n03")
+        said = user.act("publish", first)
         assert f"started {text!r}" in said
         assert f"reached {len(user.colored('removed: lost interest'))} of 24" in said
 
 
 @hints("anti-entropy", "Pause the workload, put", "Partition the network")
-def _(user):
+def _(user, first, second):
     user.pause_workload()
-    assert re.search("all replicas agree after [2-9] rounds", user.act("put", "n03"))
+    assert re.search("all replicas agree after [2-9] rounds", user.act("put", first))
     user.do("partition", nodes=FAR_SIDE)
-    for node in ("n00", "n11"):
+    for node in (first, "n11"):
         assert "on its side" in user.act("put", node, value=node)
     assert user.colored("fresh replica (squares: its keys)") == FAR_SIDE
     user.do("heal")
@@ -265,40 +278,40 @@ def _(user):
 
 
 @hints("averaging", "Pause the workload, have one", "Partition the network")
-def _(user):
+def _(user, first, second):
     user.pause_workload()
-    said = user.act("hold", "n03", value="1000")
+    said = user.act("hold", first, value="1000")
     mean = sum(one.inspect()["own"] for one in user.cluster) / 16
-    is_exact = user.looks["n05"].color == pytest.approx(mean, abs=1)
+    is_exact = user.looks[second].color == pytest.approx(mean, abs=1)
     assert is_exact != (f"average {mean:.1f}, but" in said)
     assert is_exact or any(record.restarts for record in user.cluster.run.records)
     user.do("partition", nodes=FAR_SIDE)
     assert "on its side" in user.act("hold", "n11", value="1000")
-    assert user.looks["n08"].color > user.looks["n05"].color + 100
+    assert user.looks["n08"].color > user.looks[second].color + 100
 
 
 @hints("vivaldi", "Select a node", "Slow one link")
-def _(user):
+def _(user, first, second):
     def error_ms():
-        rows = cells(user.table("n00", "Round trips"))
+        rows = cells(user.table(first, "Round trips"))
         return sum(abs(float(row[1]) - float(row[2])) for row in rows) / len(rows)
 
     early = error_ms()
     user.wait(60)
     late = error_ms()
     assert late < early / 2
-    user.do("link", a="n00", b="n01", latency_s=0.3)
-    user.until(lambda: user.looks["n00"].values["error"] > 2 * late, 60, 1)
+    user.do("link", a=first, b=second, latency_s=0.3)
+    user.until(lambda: user.looks[first].values["error"] > 2 * late, 60, 1)
 
 
 @hints("central-index", "Select n00", "Share a file", "Kill n00")
-def _(user):
+def _(user, first, second):
     assert len(user.table("n00", "Index")) == 15
     user.isolate_picture()
-    user.act("share", "n01", name="rare")
-    assert "from n01" in user.act("download", "n02", words="rare")
+    user.act("share", first, name="rare")
+    assert f"from {first}" in user.act("download", second, words="rare")
     user.do("kill", node="n00")
-    user.act("search", "n02", ok=False)
+    user.act("search", second, ok=False)
 
 
 def cost(user):
@@ -306,15 +319,15 @@ def cost(user):
 
 
 @hints("gnutella", "Search for birch", "Search with the strategy walk", "Share a file")
-def _(user):
+def _(user, first, second):
     user.isolate_picture()
     unreached = []
     for ttl in "123":
-        user.act("search", "n03", ttl=ttl)
+        user.act("search", first, ttl=ttl)
         user.wait(1)
         unreached.append(len(user.colored("not reached")))
     assert unreached[0] > unreached[1] > unreached[2]
-    user.act("search", "n03", strategy="walk")
+    user.act("search", first, strategy="walk")
     assert cost(user)["walkers' steps"] < cost(user)["a flood to all"] / 2
     user.act("share", "n31", name="rare")
     assert "from n31" in user.act(
@@ -333,7 +346,7 @@ def steps_to_hits(user, walkers, words="birch"):
 
 
 @hints("random-walk", "Walk with 1 and with 8", "Share a file")
-def _(user):
+def _(user, first, second):
     user.isolate_picture()
     common = steps_to_hits(user, "8")
     assert common < steps_to_hits(user, "1")
@@ -342,7 +355,7 @@ def _(user):
 
 
 @hints("supernodes", "Run a dynamic query", "Kill an ultrapeer")
-def _(user):
+def _(user, first, second):
     user.isolate_picture()
     leaf, *others = user.colored("leaf")
     assert "the first hit came from n" in user.act("dynamic_query", leaf)
@@ -352,29 +365,28 @@ def _(user):
     user.until(lambda: len(user.peers(leaf, "Connections") - {victim}) == 2, 60, 1)
 
 
-@hints("swim", "Select a node", "Cut one link", "Freeze a node")
-def _(user):
+@hints("swim", "Select any node", "Cut one link", "Freeze a node")
+def _(user, first, second):
     for state in ("suspect", "dead", "alive"):
-        user.until(lambda state=state: user.looks["n03"].sees["n11"] == state)
-    user.isolate_picture()
-    user.do("link", a="n01", b="n02", cut=True)
+        user.until(lambda state=state: user.looks[first].sees["n11"] == state)
+    user.do("link", a=first, b=second, cut=True)
     user.until(lambda: any(one[1] == "indirect" for one in user.trails), 30, 0.02)
     user.wait(10)
-    assert user.looks["n01"].sees["n02"] == user.looks["n02"].sees["n01"] == "alive"
-    user.do("pause", node="n05")
-    user.until(lambda: user.looks["n03"].sees["n05"] == "suspect")
-    user.do("resume", node="n05")
-    user.until(lambda: user.looks["n03"].sees["n05"] == "alive", 3)
+    assert user.looks[first].sees[second] == user.looks[second].sees[first] == "alive"
+    user.do("pause", node=second)
+    user.until(lambda: user.looks["n00"].sees[second] == "suspect")
+    user.do("resume", node=second)
+    user.until(lambda: user.looks["n00"].sees[second] == "alive", 3)
 
 
 @hints("serf", "Pause the workload, publish", "Kill a member")
-def _(user):
+def _(user, first, second):
     user.pause_workload()
-    assert "reached all 12" in user.act("publish", "n03")
-    assert user.looks["n03"].badge == "event 'deploy'"
+    assert "reached all 12" in user.act("publish", first)
+    assert user.looks[first].badge == "event 'deploy'"
     assert not user.colored("gossip has not reached it")
-    user.do("kill", node="n05")
-    assert "11 members responded" in user.act("query", "n03")
+    user.do("kill", node=second)
+    assert "11 members responded" in user.act("query", first)
 
 
 def seen_as(user, node, color):
@@ -382,30 +394,30 @@ def seen_as(user, node, color):
 
 
 @hints("hyparview", "Broadcast a message", "Kill a neighbor")
-def _(user):
-    assert "reached all 14" in user.act("broadcast", "n03")
-    before = seen_as(user, "n03", "active view")
+def _(user, first, second):
+    assert "reached all 14" in user.act("broadcast", first)
+    before = seen_as(user, first, "active view")
     user.do("kill", node=min(before))
-    user.until(lambda: seen_as(user, "n03", "active view") - before)
+    user.until(lambda: seen_as(user, first, "active view") - before)
 
 
 @hints("cyclon", "Select a node", "Kill a node")
-def _(user):
+def _(user, first, second):
     def is_listed():
         cells = (cell for one in user.looks.values() for cell in one.cells)
         return "entry of a dead or outside node" in cells
 
-    before = user.looks["n03"].sees
-    user.until(lambda: user.looks["n03"].sees != before, 4)
-    user.do("kill", node="n05")
+    before = user.looks[first].sees
+    user.until(lambda: user.looks[first].sees != before, 4)
+    user.do("kill", node=second)
     assert is_listed()
     user.until(lambda: not is_listed(), 90, 1)
 
 
 @hints("plumtree", "Broadcast a message", "Kill an inner node")
-def _(user):
+def _(user, first, second):
     user.wait(8)
-    assert "reached all 32" in user.act("broadcast", "n03")
+    assert "reached all 32" in user.act("broadcast", first)
     assert user.cluster.counters.sent["IHave"].messages
     grafts = user.cluster.counters.sent.get("Graft", Tally()).messages
     inner = max(user.looks, key=lambda name: user.looks[name].values["eager"])
@@ -416,46 +428,45 @@ def _(user):
 
 
 @hints("floodsub", "Publish a message", "Unsubscribe a node")
-def _(user):
+def _(user, first, second):
     def copies(kind):
-        return getattr(user.cluster.counters_of(5), kind)["Publish"].messages
+        return getattr(user.cluster.counters_of(second), kind)["Publish"].messages
 
     user.isolate_picture()
     before = copies("received")
-    user.act("publish", "n03")
+    user.act("publish", first)
     user.wait(1)
     assert copies("received") > before + 1
-    user.act("unsubscribe", "n05")
+    user.act("unsubscribe", second)
     before = copies("sent")
-    assert "reached all 23" in user.act("publish", "n03")
-    assert (copies("sent"), user.colored("not subscribed")) == (before, ["n05"])
+    assert "reached all 23" in user.act("publish", first)
+    assert (copies("sent"), user.colored("not subscribed")) == (before, [second])
 
 
 @hints("direct", "Publish a message", "Cut one of the publisher's")
-def _(user):
+def _(user, first, second):
     user.isolate_picture()
-    user.act("publish", "n03")
-    assert {one[0][0] for one in user.trails} == {"n03"}
-    user.do("link", a="n03", b="n05", cut=True)
-    assert "did not reach n05" in user.act("publish", "n03", ok=False)
-    assert user.colored("not delivered yet") == ["n05"]
+    user.act("publish", first)
+    assert {one[0][0] for one in user.trails} == {first}
+    user.do("link", a=first, b=second, cut=True)
+    assert f"did not reach {second}" in user.act("publish", first, ok=False)
+    assert user.colored("not delivered yet") == [second]
 
 
-@hints("gossipsub", "Select a node", "Kill a mesh peer")
-def _(user):
-    def size(name):
-        return len(user.peers(name, "Mesh")), -len(user.peers(name, "Neighbors"))
-
-    node = min(user.looks, key=size)
+@hints("gossipsub", "Select a node", "Pick a node with five")
+def _(user, first, second):
+    assert user.peers(first, "Mesh") < user.peers(first, "Neighbors")
+    offered = [name for name in user.looks if len(user.peers(name, "Neighbors")) >= 5]
+    node = first if first in offered else offered[-1]
     mesh = user.peers(node, "Mesh")
-    assert mesh < user.peers(node, "Neighbors")
-    user.do("kill", node=min(mesh))
-    user.until(lambda: user.peers(node, "Mesh") - mesh)
+    for peer in sorted(mesh)[1:]:
+        user.do("kill", node=peer)
+    user.until(lambda: user.peers(node, "Mesh") - mesh, 5)
 
 
 @hints("textbook-kademlia", "Select a node and look", "Put a value")
-def _(user):
-    closest = re.findall(r"n\d\d", user.act("lookup", "n03"))[1:]
+def _(user, first, second):
+    closest = re.findall(r"n\d\d", user.act("lookup", first))[1:]
     reader = next(x.name for x in user.cluster if x.name not in closest)
     user.act("put", reader)
     assert user.table(closest[0], "Stored values")
@@ -464,39 +475,40 @@ def _(user):
 
 
 @hints("textbook-chord", "Select a node and look", "Kill a node")
-def _(user):
+def _(user, first, second):
     user.isolate_picture()
-    assert "found n" in user.act("lookup", "n03")
+    assert "found n" in user.act("lookup", first)
     summary = director(user.cluster).latest_report().summary
-    route = ["n03", *(request.target for request in summary.forward)]
+    route = [first, *(request.target for request in summary.forward)]
     left = [(summary.key - user.cluster[name].id) % 2**160 for name in route]
     assert len(left) > 1
     assert all(after < before for before, after in pairwise(left))
-    first, second, *_ = user.table("n03", "Ring")[1]["nodes"]
-    user.do("kill", node=first)
-    user.until(lambda: user.table("n03", "Ring")[1]["nodes"][0] == second, 60, 1)
+    successor, spare, *_ = user.table(first, "Ring")[1]["nodes"]
+    user.do("kill", node=successor)
+    user.until(lambda: user.table(first, "Ring")[1]["nodes"][0] == spare, 60, 1)
 
 
 @hints("textbook-rumor", "Publish a rumor", "Pause the workload, publish")
-def _(user):
+def _(user, first, second):
     user.pause_workload()
-    said = user.act("publish", "n03")
+    said = user.act("publish", first)
     assert f"reached {len(user.colored('removed: lost interest'))} of 24" in said
     user.clear()
-    user.do("kill", node="n03")
-    user.do("restart", node="n03")
+    user.do("kill", node=first)
+    user.do("restart", node=first)
     user.wait(1)
-    assert "n03" in user.colored("susceptible: has not heard it")
+    assert first in user.colored("susceptible: has not heard it")
 
 
 @hints("textbook-flooding", "Search for birch", "Share a file")
-def _(user):
+def _(user, first, second):
     user.isolate_picture()
     unreached = []
     for ttl in "123":
-        user.act("search", "n03", ttl=ttl)
+        user.act("search", first, ttl=ttl)
         unreached.append(len(user.colored("not reached")))
-    assert unreached[0] > unreached[1] > unreached[2]
+    assert unreached[0] > unreached[1]
+    assert unreached[1] > unreached[2] or unreached[1] == 0  # as from a hub
     # The listing repairs no link, so after churn a flood can miss a holder.
     holders = {"n01", "n09", "n17", "n25"} - {*user.colored("not reached")}
     assert holders
@@ -506,7 +518,7 @@ def _(user):
 
 
 @hints("textbook-random-walk", "Walk with 1 and with 8", "Share a file")
-def _(user):
+def _(user, first, second):
     user.isolate_picture()
     common = steps_to_hits(user, "8")
     assert common < steps_to_hits(user, "1")

@@ -120,9 +120,6 @@ class PageUser(User):
         else:
             self.visitor.tab.wait_for_timeout(1000 * seconds)
 
-    def isolate_picture(self):
-        """Do nothing: the page must show one call alone while the workload runs."""
-
     def act(self, action, node, ok=True, **values):
         text = super().act(action, node, ok, **values)
         self.take_picture()

@@ -4,6 +4,7 @@ from contextlib import closing, contextmanager
 
 from p2pkit.scenes.director import director
 from p2pkit.scenes.start import start_scene
+from p2pkit.view.model.picture import OperationScene
 from p2pkit.view.sessions.messages import Settings
 from p2pkit.view.sessions.session import Session
 
@@ -11,6 +12,7 @@ from p2pkit.view.sessions.session import Session
 class User:
     def __init__(self, cluster, session):
         self.cluster, self.session = cluster, session
+        self.sees_call_alone = False
 
     def do(self, command, **arguments):
         return self.session.run_command(command, arguments)
@@ -30,8 +32,8 @@ class User:
         self.wait(4)
 
     def isolate_picture(self):
-        """Keep the workload out of the cluster's looks, as a view's picture does."""
-        self.pause_workload()
+        """Have `looks` show the latest action alone, while the workload runs."""
+        self.sees_call_alone = True
 
     def clear(self):
         self.session.handle_message({"type": "clear"}, print)
@@ -63,7 +65,13 @@ class User:
 
     @property
     def looks(self):
-        return self.scene.living_looks()
+        scene = self.scene
+        if self.sees_call_alone and scene.legend.is_of_operation:
+            self.session.catch_up()
+            drawn = self.session.call_at(None)
+            if steps := drawn.message.get("pictures"):
+                scene = OperationScene(scene, steps, drawn.key)
+        return scene.living_looks()
 
     def colored(self, color):
         return sorted(name for name, one in self.looks.items() if one.color == color)

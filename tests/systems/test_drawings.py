@@ -64,7 +64,7 @@ def test_replicas_beyond_a_partition_are_stale():
             user.act("increment", "n05")
             assert user.colored("stale replica") == ["n01", "n02"]
         for look, state in states(user):
-            assert int(look.badge.split()[0]) == state["PNCounter"]["likes"]
+            assert int(look.badge.split()[0]) == state["PNCounter"].get("likes", 0)
         user.do("heal")
         user.until(lambda: not user.colored("stale replica"))
         user.act("add", "n05")

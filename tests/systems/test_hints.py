@@ -5,7 +5,8 @@ import pytest
 from p2pkit.protocols.registry import bundled_targets
 from p2pkit.scenes.director import director
 from p2pkit.scenes.start import SCENES
-from tests.systems.hint_steps import STEPS
+from tests.support.sizes import thorough
+from tests.systems.hint_steps import PICKS, STEPS
 from tests.systems.scene_user import using
 
 
@@ -15,15 +16,24 @@ def test_the_hints_of_every_scene_are_carried_out():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("scene", STEPS)
-def test_hints_can_be_carried_out(scene):
+@pytest.mark.parametrize(
+    "picks",
+    [PICKS[0], *(pytest.param(pair, marks=thorough) for pair in PICKS[1:])],
+    ids="-".join,
+)
+@pytest.mark.parametrize(
+    "scene",
+    # Its 48 walks take seconds, and the textbook's scene has the same hints.
+    [pytest.param(name, marks=[thorough] * (name == "random-walk")) for name in STEPS],
+)
+def test_hints_can_be_carried_out(scene, picks):
     beginnings, steps = STEPS[scene]
     with using(scene) as user:
         written = director(user.cluster).about()["hints"]
         for hint, beginning in zip(written, beginnings, strict=True):
             assert hint.startswith(beginning)
         user.wait(1)
-        steps(user)
+        steps(user, *picks)
 
 
 @pytest.mark.thorough
@@ -38,4 +48,4 @@ def test_hints_can_be_carried_out_after_churn_a_restart_and_heal(scene):
             user.do("restart", node=node)
         user.do("heal")
         user.wait(30)
-        steps(user)
+        steps(user, *PICKS[0])

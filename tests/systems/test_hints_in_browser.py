@@ -4,7 +4,7 @@ import pytest
 
 from p2pkit import watch
 from tests.support.sizes import thorough
-from tests.systems.hint_steps import STEPS
+from tests.systems.hint_steps import PICKS, STEPS
 from tests.systems.page_user import using_page
 
 pytestmark = pytest.mark.browser
@@ -26,7 +26,7 @@ def test_hints_can_be_followed_in_the_page(scene, carrier, visitor, tmp_path):
     _, steps = STEPS[scene]
     with using_page(scene, carrier, visitor, tmp_path) as user:
         user.wait(1)
-        steps(user)
+        steps(user, *PICKS[0])
 
 
 @thorough

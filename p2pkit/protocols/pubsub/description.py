@@ -147,7 +147,8 @@ DESCRIPTIONS = {
         "ids lets other neighbors ask for what they missed.",
         hints=(
             "Select a node to see which of its neighbors are in its mesh.",
-            "Kill a mesh peer and watch the next heartbeat graft another.",
+            "Pick a node with five or more neighbors, and kill all but one of its mesh "
+            "peers: that is fewer than d_low, so a heartbeat grafts another.",
         ),
         scene=replace(
             _SCENE,

@@ -202,7 +202,8 @@ _SWIM = Description(
     summary="Failure detection: each node probes one member per period, asks "
     "others to probe if it gets no answer, and gossips suspicions.",
     hints=(
-        "Select a node and watch a killed member go from alive to suspect to dead.",
+        "Select any node but the last, which the workload kills now and then: watch "
+        "that one go from alive to suspect to dead.",
         "Cut one link, and select one of its ends: it still lists the other as alive, "
         "because other members probe that one for it.",
         "Freeze a node for two seconds: it refutes the suspicion.",

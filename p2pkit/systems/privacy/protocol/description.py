@@ -141,8 +141,8 @@ DESCRIPTIONS = {
         hints=(
             "Pause the workload and publish two texts at one node: both stems start "
             "with the same hop.",
-            "Kill the next node on that stem and publish again: the embargo timer "
-            "starts the fluff.",
+            "Kill the next node on that stem and publish again at the same source: the "
+            "embargo timer starts the fluff.",
         ),
         actions=(publish,),
         scene=Scene(
@@ -173,7 +173,8 @@ DESCRIPTIONS = {
         hints=(
             "Pause the workload and send several messages from one node: its guard "
             "stays the same.",
-            "Kill that guard and send again: it fails, as a new guard could be a spy.",
+            "Kill that guard and send again from the same node: it fails, as a new "
+            "guard could be a spy.",
         ),
         actions=(send, publish),
         scene=Scene(

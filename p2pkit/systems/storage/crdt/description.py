@@ -28,6 +28,10 @@ FRESH = "converged replica"
 STALE = "stale replica"
 ELEMENT = "element of the OR-set cart"
 
+_WORKLOAD_COUNTER = "views"
+_WORKLOAD_SET = "tags"
+"""The workload has objects of its own, so that only the user changes the drawn ones."""
+
 MAX_ELEMENTS = 16
 """Maximum elements of the set that are drawn."""
 
@@ -66,9 +70,11 @@ def _elements(node: Actor, name: str) -> Script:
 def _update(stage: Stage) -> Script:
     node = stage.pick()
     element = stage.rng.choice(SAMPLE_WORDS[:4])
-    held = yield node.elements(b"cart")
+    held = yield node.elements(_WORKLOAD_SET.encode())
+    if stage.number % 2 == 0:
+        return (yield from increment(node, _WORKLOAD_COUNTER))
     change = remove if element.encode() in held else add
-    return (yield from change(node, element) if stage.number % 2 else increment(node))
+    return (yield from change(node, element, _WORKLOAD_SET))
 
 
 def _look(node: Crdt) -> Look:
@@ -95,7 +101,8 @@ def _combine(overview: Overview) -> dict[str, Look]:
 
 def _tables(node: Crdt) -> Iterator[PanelTable]:
     kinds = node.inspect().items()
-    rows = ((name, kind, value) for kind, held in kinds for name, value in held.items())
+    rows = [(name, kind, value) for kind, held in kinds for name, value in held.items()]
+    rows.sort(key=lambda row: (row[0] in (_WORKLOAD_COUNTER, _WORKLOAD_SET), row[0]))
     yield PanelTable("Replica", ("name", "type", "value"), rows)
 
 
@@ -119,7 +126,7 @@ DESCRIPTIONS = {
         hints=(
             "Partition the network, increment on both sides, and heal it: both count.",
             "Add milk, partition, remove it on one side, add it on the other, and "
-            "heal: the add wins.",
+            "heal: the add wins, and every node shows the purple square of milk.",
         ),
         actions=(increment, add, remove),
         scene=Scene(

@@ -127,7 +127,8 @@ DESCRIPTIONS = {
         "and writes wait for quorums of R and W.",
         hints=(
             "Pause the workload, put a value, and see which three nodes receive it.",
-            "Kill one replica of a key, then two, and read the key each time.",
+            "Kill one of those three, then a second, and get the key at a running node "
+            "each time: a read needs two replicas.",
         ),
         actions=(put, get),
         scene=Scene(
