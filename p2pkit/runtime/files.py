@@ -6,6 +6,7 @@ import os
 import platform
 import re
 import stat
+import sys
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
@@ -20,6 +21,9 @@ _NO_LOCKS = (errno.ENOLCK, errno.ENOSYS, errno.ENOTSUP, errno.EOPNOTSUPP)
 
 _NOT_REPLACEABLE = (errno.EACCES, errno.EPERM, errno.EROFS, errno.EBUSY, errno.EINVAL)
 """The errors of a read-only folder, another account's file, or a mounted file."""
+
+_DACL = 4
+"""Selects the access control list of a security descriptor on Windows."""
 
 _DRAFT = re.compile(r"\.p2pkit-(?P<host>\w{8})-(?P<pid>\d{1,9})-\w{12}\.part")
 
@@ -62,7 +66,7 @@ def save_file(path: Path, data: bytes) -> None:
     """Write a user's file as `Path.write_bytes` does, and create missing folders.
 
     A failure leaves the old file whole. So does a kill, unless the file must be written
-    in place to keep its links or its owner, or because its folder is read-only.
+    in place to keep its links, owner or access list, or since its folder is read-only.
     """
     if not path.is_file():
         replace_file(path, data)
@@ -121,6 +125,12 @@ def _replace(
         mode = stat.S_IMODE(old.st_mode)
     with _draft_in(target.parent) as draft:
         with open(draft, "xb", opener=partial(os.open, mode=mode)) as file:
+            if old:
+                _copy_attributes(target, draft)
+            if old and _access_list(draft) != _access_list(target):
+                if keeps_owner:  # a copied list might forbid removing the draft
+                    raise PermissionError(errno.EPERM, "its access list would change")
+                _copy_access_list(target, draft)
             file.write(data)
             if durable:
                 file.flush()
@@ -132,6 +142,71 @@ def _replace(
         if old and stat.S_IMODE(new.st_mode) != mode:
             draft.chmod(mode)
         draft.replace(target)
+
+
+def _copy_attributes(source: Path, draft: Path) -> None:
+    """Copy as many of Linux's extended attributes as the file system allows."""
+    if sys.platform == "linux":
+        attributes = _attributes(source)
+        for name in _attributes(draft).keys() - attributes.keys():
+            with suppress(OSError):
+                os.removexattr(draft, name)  # such as the folder's default access list
+        for name, value in attributes.items():
+            with suppress(OSError):
+                os.setxattr(draft, name, value)
+
+
+def _attributes(path: Path) -> dict[str, bytes]:
+    attributes: dict[str, bytes] = {}
+    if sys.platform == "linux":
+        with suppress(OSError):  # a file system that has none
+            for name in os.listxattr(path):
+                with suppress(OSError):  # one that only a reader of the file may read
+                    attributes[name] = os.getxattr(path, name)
+    return attributes
+
+
+def _access_list(path: Path) -> object:
+    """Return a file's access control list in the platform's own form."""
+    if sys.platform == "win32":
+        from ctypes import WinDLL, byref, c_ulong, create_string_buffer
+
+        read = WinDLL("advapi32").GetFileSecurityW
+        size = c_ulong()
+        read(str(path), _DACL, None, 0, byref(size))
+        descriptor = create_string_buffer(size.value)
+        read(str(path), _DACL, descriptor, size, byref(size))
+        return descriptor.raw
+    elif sys.platform == "darwin":  # noqa: RET505  # mypy skips only a branch
+        from ctypes import CDLL, c_void_p, string_at
+
+        libc = CDLL(None)
+        libc.acl_get_file.restype = libc.acl_to_text.restype = c_void_p
+        extended = 0x100  # ACL_TYPE_EXTENDED
+        acl = c_void_p(libc.acl_get_file(os.fsencode(path), extended))
+        if not acl.value:
+            return None
+        text = c_void_p(libc.acl_to_text(acl, None))
+        entries = string_at(text) if text.value else object()
+        libc.acl_free(text)
+        libc.acl_free(acl)
+        return entries
+    else:
+        return _attributes(path)
+
+
+def _copy_access_list(source: Path, draft: Path) -> None:
+    """Copy an access control list of Windows or macOS, if the file system allows it."""
+    if sys.platform == "win32":
+        from ctypes import WinDLL
+
+        if descriptor := _access_list(source):
+            WinDLL("advapi32").SetFileSecurityW(str(draft), _DACL, descriptor)
+    elif sys.platform == "darwin":
+        from ctypes import CDLL
+
+        only_acl = 1  # COPYFILE_ACL
+        CDLL(None).copyfile(os.fsencode(source), os.fsencode(draft), None, only_acl)
 
 
 def _overwrite(path: Path, data: bytes) -> None:
@@ -198,25 +273,36 @@ def file_lock(path: Path, if_held: Exception) -> Iterator[None]:
 
     The file is removed afterwards. The lock of a killed process does not count.
     """
-    from filelock import FileLock, SoftFileLock, Timeout  # slow to import
+    from filelock import FileLock, Timeout  # slow to import
 
     marker = path.with_name(f"{path.name}.pid")
     with ExitStack() as stack:
         try:
-            try:
-                lock = FileLock(path, blocking=False, fallback_to_soft=False)
-                stack.enter_context(lock)
-            except OSError as error:
-                if error.errno not in _NO_LOCKS:
-                    raise
-                _remove_lock_file(path)
-                stack.enter_context(SoftFileLock(marker, blocking=False))
+            stack.enter_context(FileLock(path, blocking=False, fallback_to_soft=False))
         except Timeout:
             raise _with_holder(if_held, marker) from None
+        except OSError as error:
+            if error.errno not in _NO_LOCKS:
+                raise
+            _remove_lock_file(path)
+            stack.enter_context(marker_lock(marker, if_held, timeout_s=0))
         # Removed while it is held, since filelock rejects a lock on a removed file.
         # Windows cannot remove an open file; there filelock does so on release.
         if os.name != "nt":
             stack.callback(_remove_lock_file, path)
+        yield
+
+
+@contextmanager
+def marker_lock(marker: Path, if_held: Exception, timeout_s: float) -> Iterator[None]:
+    """Like `file_lock`, for a file system without locks: a file names the holder."""
+    from filelock import SoftFileLock, Timeout  # slow to import
+
+    with ExitStack() as stack:
+        try:
+            stack.enter_context(SoftFileLock(marker, timeout=timeout_s))
+        except Timeout:
+            raise _with_holder(if_held, marker) from None
         yield
 
 

@@ -3,6 +3,7 @@
 import errno
 import os
 import stat
+import struct
 import subprocess
 import sys
 import tempfile
@@ -176,6 +177,53 @@ def test_saving_keeps_the_owner(tmp_path):
 
     assert (path.stat().st_uid, path.stat().st_gid) == (NOBODY, NOBODY)
     assert path.read_bytes() == b"new"
+
+
+def share_with_one_user(path, kind="access"):
+    """Let the owner and one more user read and write, and the group do nothing."""
+    no_id = 0xFFFFFFFF
+    entries = (1, 6, no_id), (2, 6, os.getuid()), (4, 0, no_id), (16, 6, no_id)
+    packed = (struct.pack("<HHI", *entry) for entry in (*entries, (32, 0, no_id)))
+    try:
+        os.setxattr(path, f"system.posix_acl_{kind}", b"\2\0\0\0" + b"".join(packed))
+    except AttributeError, OSError:
+        pytest.skip("needs Linux's access lists")
+
+
+def access_to(path):
+    attributes = {name: os.getxattr(path, name) for name in os.listxattr(path)}
+    return path.stat().st_mode, attributes
+
+
+@pytest.mark.parametrize("write", [replace_file, save_file])
+@pytest.mark.parametrize("kind", ["access", "default"])
+def test_a_replaced_file_keeps_its_own_access_list(tmp_path, write, kind):
+    path = tmp_path / "file"
+    path.write_bytes(b"old")
+    share_with_one_user(path if kind == "access" else tmp_path, kind)
+    before = access_to(path)
+    inode = path.stat().st_ino
+
+    write(path, b"new")
+
+    assert (access_to(path), path.read_bytes()) == (before, b"new")
+    assert path.stat().st_ino != inode
+
+
+def test_a_file_whose_access_list_cannot_be_copied_keeps_it(tmp_path, monkeypatch):
+    def refuse(*_):
+        raise PermissionError(errno.EPERM, "Operation not permitted")
+
+    path = tmp_path / "file"
+    path.write_bytes(b"old")
+    share_with_one_user(path)
+    before = access_to(path)
+    monkeypatch.setattr(os, "setxattr", refuse)
+
+    save_file(path, b"new")
+
+    assert (access_to(path), path.read_bytes()) == (before, b"new")
+    assert os.listdir(tmp_path) == ["file"]
 
 
 @pytest.mark.parametrize("write", [replace_file, save_file])
