@@ -97,7 +97,7 @@ def write_backup(
         raise BackupError(reason)
     entries = [_Entry(d.node, d.address, d.sha256) for d in disks]
     manifest = _Manifest(VERSION, protocol.__name__, entries, date_s)
-    with _writing(folder):
+    with _writing(folder, "choose another folder"):
         if (folder / MANIFEST).exists() and not overwrite:
             reason = f"{folder} has a backup: choose another, or say overwrite=True"
             raise BackupError(reason)
@@ -114,6 +114,7 @@ class NodeFolder:
         self._path = path
         self._manifest = _NodeManifest(NODE_VERSION, protocol.__name__, node, address)
         self._is_written = False
+        self._has_locks = True
 
     @property
     def takes_changes(self) -> bool:
@@ -126,12 +127,19 @@ class NodeFolder:
         from p2pkit.cluster import node_database  # Pyodide may lack sqlite3
 
         database = self._path / DATABASE
-        with _writing(self._path):
+        manifest = self._path / MANIFEST
+        remedy = "fix that, or move the folder with all its files to another place"
+        with _writing(self._path, remedy):
             self._path.mkdir(parents=True, exist_ok=True)
+            if is_whole:  # nobody opens the database before a manifest names it
+                unused = manifest if manifest.is_file() else database
+                self._has_locks = node_database.can_lock(unused)
             try:
-                node_database.write_rows(database, rows, is_whole=is_whole)
+                node_database.write_rows(
+                    database, rows, is_whole=is_whole, has_locks=self._has_locks
+                )
             except node_database.DatabaseError as error:
-                reason = f"{database} cannot be written ({error}): use another folder"
+                reason = f"{database} cannot be written ({error}): {remedy}"
                 raise BackupError(reason) from error
             if is_whole:
                 _commit(self._path, self._manifest, set())
@@ -148,11 +156,11 @@ def _commit(folder: Path, manifest: _VersionHeader, disk_files: set[str]) -> Non
 
 
 @contextmanager
-def _writing(folder: Path) -> Iterator[None]:
+def _writing(folder: Path, remedy: str) -> Iterator[None]:
     try:
         yield
     except OSError as error:
-        reason = f"{folder} cannot be written ({error.strerror}): choose another folder"
+        reason = f"{folder} cannot be written ({error.strerror}): {remedy}"
         raise BackupError(reason) from error
 
 
@@ -182,8 +190,9 @@ def read_backup(folder: Path, protocol: type) -> list[SavedState]:
 def _read_database(path: Path) -> bytes:
     from p2pkit.cluster import node_database  # Pyodide may lack sqlite3
 
+    has_locks = node_database.can_lock(path.with_name(MANIFEST))
     try:
-        return node_database.read_state(path)
+        return node_database.read_state(path, has_locks=has_locks)
     except node_database.DatabaseError as error:
         reason = f"{path} cannot be read ({error}): put a copy back, or use a backup"
         raise BackupError(reason) from error

@@ -6,9 +6,10 @@ import os
 import random
 import shutil
 import signal
+import sqlite3
 import subprocess
 import sys
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager, closing, suppress
 from itertools import count, takewhile
 from types import SimpleNamespace
 
@@ -143,9 +144,9 @@ def test_a_put_writes_only_its_own_value(tmp_path, monkeypatch, kind):
     written_bytes = []
     write_rows = node_database.write_rows
 
-    def count_bytes(path, rows, is_whole):
+    def count_bytes(path, rows, **options):
         written_bytes.append(sum(len(value or b"") for value in rows.values()))
-        write_rows(path, rows, is_whole=is_whole)
+        write_rows(path, rows, **options)
 
     async def run():
         async with serving(kind, tmp_path) as (node, network):
@@ -171,6 +172,65 @@ def test_a_change_takes_one_commit(tmp_path):
     node_database.write_rows(path, {node_database.OUTLINE: b"new"}, is_whole=False)
 
     assert commits() == before + 1
+
+
+@pytest.mark.parametrize("kind", [Dynamo, Storage])
+def test_a_restart_rewrites_no_entry(tmp_path, kind):
+    async def fill():
+        async with serving(kind, tmp_path) as (node, network):
+            key = [b"key"] if kind is Dynamo else []
+            await network.run(node.protocol.put(*key, b"value"), 30)
+        return node.me.address
+
+    async def restart(address):
+        async with serving(kind, tmp_path, address) as (node, _):
+            pass
+        return node.protocol.save()
+
+    address = asyncio.run(fill())
+    with closing(sqlite3.connect(tmp_path / "state.sqlite")) as database:
+        for change in "UPDATE", "DELETE":
+            database.execute(
+                f"CREATE TRIGGER no_{change} BEFORE {change} ON p2pkit_state "
+                "WHEN old.part >= 0 BEGIN SELECT RAISE(ABORT, 'disk is full'); END"
+            )
+
+    assert asyncio.run(restart(address)) == stored(tmp_path, kind)
+    assert b"value" in stored(tmp_path, kind)
+
+
+def test_a_whole_state_replaces_the_rows_that_differ(tmp_path):
+    path = tmp_path / "state.sqlite"
+    for state in {"kept": 1, "changed": 2, "gone": 3}, {"kept": 1, "changed": 4}:
+        rows = {(0, msgpack.encode(key)): msgpack.encode(state[key]) for key in state}
+        rows[node_database.OUTLINE] = msgpack.encode([{}])
+
+        node_database.write_rows(path, rows, is_whole=True)
+
+        assert msgpack.decode(node_database.read_state(path, has_locks=True)) == [state]
+
+
+def test_a_folder_works_where_sqlite_gets_no_lock(tmp_path, monkeypatch):
+    folder = tmp_path / "50% of #1"
+    folder.mkdir()
+    connect = sqlite3.connect
+
+    def connect_on_share(name, **options):
+        """Open a busy database in place of any that needs a lock."""
+        if str(name).endswith("-none"):
+            return connect(name, **options)
+        return connect(tmp_path / "busy", timeout=0)
+
+    with closing(connect(tmp_path / "busy")) as holder:
+        holder.execute("BEGIN EXCLUSIVE")
+        monkeypatch.setattr(sqlite3, "connect", connect_on_share)
+        dynamo_folder(folder)
+        assert b"a value" in stored(folder, Dynamo)
+
+        monkeypatch.setattr(node_database, "LOCK_TIMEOUT_S", 0)
+        (folder / "state.p2pkit-lock").write_text("77\nelsewhere\n")
+        with pytest.raises(BackupError, match=r"77 on elsewhere.*state\.p2pkit-lock"):
+            stored(folder, Dynamo)
 
 
 def test_a_subclass_keeps_what_its_own_save_adds(tmp_path):
