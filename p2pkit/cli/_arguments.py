@@ -1,12 +1,13 @@
 """Converts the words of a command line into the arguments of a protocol's method."""
 
+import json
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from inspect import Parameter
 from typing import Any, NamedTuple, get_origin
 
 from p2pkit.cluster.backends.arguments import Method, Mismatch, alternatives
-from p2pkit.core import Contact, Id, LocalProtocolError, brief, parse_address
+from p2pkit.core import Address, Contact, Id, LocalProtocolError, brief, parse_address
 from p2pkit.core.context import is_public_method, public_methods
 
 
@@ -141,10 +142,24 @@ def _literal(choices: Sequence[Any], text: str) -> Any:
                 errors.append(str(error))
     if errors and all(kind in (*parsers, type(None)) for kind in choices):
         raise ValueError("; or ".join(dict.fromkeys(errors)))
+    if text.startswith(("[", "{")) and _takes_json(choices):
+        try:
+            return json.loads(text)
+        except ValueError, RecursionError:
+            reason = 'write it as JSON, and quote it so that your shell keeps each "'
+            raise ValueError(reason) from None
     if any(get_origin(kind) is tuple for kind in choices) and str not in choices:
         with suppress(ValueError, LocalProtocolError):  # `Method.bind` reports it
             return parse_address(text)
     return text
+
+
+def _takes_json(choices: Sequence[Any]) -> bool:
+    """Return whether a parameter takes a collection, and neither text nor a peer."""
+    if any(kind in choices for kind in (str, bytes, Address)):
+        return False
+    kinds = (get_origin(kind) or kind for kind in choices)
+    return any(kind in (tuple, list, dict, Sequence) for kind in kinds)
 
 
 def _parse_int(text: str) -> int:

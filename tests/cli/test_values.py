@@ -33,6 +33,8 @@ class Verbs:
 
     def label(self, name: int | str) -> None: ...
 
+    def add(self, numbers: list[int], note: list[int] | str) -> None: ...
+
     def switch(self, level: bool | float) -> None: ...
 
     def greet(self, peer: Contact | Address | int) -> None: ...
@@ -46,6 +48,16 @@ class Config(Settings, frozen=True, kw_only=True):
     k: int = 8
     loss: float = 0.0
     name: str = ""
+
+
+def test_a_collection_is_written_as_json_unless_text_fits():
+    assert arguments(Verbs.add, ["[1, 2]", "[3]"]) == [[1, 2], "[3]"]
+
+
+@pytest.mark.parametrize("text", ["[a]", "[" * 100_000], ids=["unquoted", "deep"])
+def test_malformed_json_is_refused(text):
+    with pytest.raises(LocalProtocolError, match="is no numbers: write it as JSON"):
+        arguments(Verbs.add, [text, ""])
 
 
 def test_arguments_are_parsed_by_their_type_annotations():

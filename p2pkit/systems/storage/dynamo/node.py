@@ -94,7 +94,9 @@ class Dynamo(members.Member):
 
         return self._start_operation("read", task)
 
-    def put(self, key: bytes, value: bytes, context: Any = None) -> Operation[None]:
+    def put(
+        self, key: bytes, value: bytes, context: Clock | Any = None
+    ) -> Operation[None]:
         """Write a value that replaces the versions in `context`, by default all."""
         value = members.require_bytes("a value", value, m.MAX_VALUE_BYTES)
         task = partial(
@@ -102,7 +104,7 @@ class Dynamo(members.Member):
         )
         return self._start_operation("put", task)
 
-    def delete(self, key: bytes, context: Any = None) -> Operation[None]:
+    def delete(self, key: bytes, context: Clock | Any = None) -> Operation[None]:
         """Delete the versions of a key in `context`, by default all."""
         task = partial(
             self.coordinator.put, _require_key(key), None, _require_clock(context)
@@ -216,5 +218,6 @@ def _require_key(key: object) -> bytes:
 
 
 def _require_clock(context: object) -> Any:
+    """Check a context; its annotation admits `Any`, so that this error is shown."""
     what = "context, such as get(key).context"
     return members.require_type(context, Clock | None, what)
