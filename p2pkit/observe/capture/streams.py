@@ -325,7 +325,7 @@ class MessageSplitter:
 
     After a gap, or if the capture began midstream, message boundaries are unknown. The
     splitter resynchronizes at the first segment from which all messages decode. A
-    framing may help: its ``resume()`` returns the framing to use from midstream, and
+    framing may help: its ``resume()`` returns the framing for an observer, and
     that one's ``landmark`` pattern finds a boundary inside a segment.
 
     `wire`: a format with a framing. `is_whole`: whether the stream is seen from its
@@ -336,7 +336,7 @@ class MessageSplitter:
         assert wire.framing is not None
         self.wire = wire
         self.unread_bytes = 0
-        self._framing: Framing = wire.framing.start()
+        self._framing = self._new_framing(b"")
         self._buffer = bytearray()
         self._is_synced = is_whole
         self._sizes: list[int] = []  # of the segments in `_buffer`, while seeking

@@ -27,6 +27,22 @@ def test_gap_in_a_captured_stream_loses_only_the_affected_torrent_block(fill, lo
     assert [one.data for one in found][0 not in lost :] == [x[4:] for x in blocks[1:]]
 
 
+@pytest.mark.parametrize(
+    "stream",
+    [
+        b"GET /announce HTTP/1.1\r\nUser-Agent: " + b"x" * 200,
+        b"\x16\x03\x01\x02\x00" + random.Random(1).randbytes(512),
+        random.Random(2).randbytes(300),
+    ],
+    ids=["HTTP", "TLS", "encrypted"],
+)
+def test_a_stream_that_cannot_be_read_has_no_messages(stream):
+    splitter = MessageSplitter(WIRE, is_whole=True)
+
+    assert splitter.feed(OrderedChunk(0, stream)) == []
+    assert splitter.unread_bytes == len(stream)
+
+
 @pytest.mark.slow
 def test_all_packets_are_dissected_unless_a_limit_is_given():
     packets = Packets.sample("kademlia")

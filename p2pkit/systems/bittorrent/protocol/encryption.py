@@ -64,7 +64,7 @@ class PeerStream:
         return PeerStream()
 
     def resume(self) -> m.PeerFraming:
-        """Return the framing for a capture that joins a stream after its handshake."""
+        """Return the framing for a capture, which takes no part in a key exchange."""
         return self._framing
 
     def wrap(self, payload: bytes) -> bytes:
