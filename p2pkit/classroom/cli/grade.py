@@ -135,6 +135,11 @@ def grade(
     by_hand = group.overrides()
     if not explain:
         _lock(settings.out, context)
+    unused = (settings_file or FILE).parent / "overrides.csv"
+    if not settings.overrides and unused.is_file():
+        step = f'add overrides = "{unused.name}" at the top of {settings_file or FILE}'
+        group.notes.append(printable(f"{unused} is not used: {step}"))
+        warn(group.notes[-1])
     collection = group.collection()
     folder = GradesFolder(settings, collection.register, by_hand)
     if explain:

@@ -26,7 +26,7 @@ NEW_NAMES = "names.csv"
 
 UNASSIGNED = re.compile(r"; add to --names: (.*,ID)$")
 
-ACCEPTABLE = re.compile(r'; or, to (.+?), set accept = \[.*?"([a-z-]+)"\] under ')
+ACCEPTABLE = re.compile(r': to (.+?) instead, set accept = \[.*?"([a-z-]+)"\] under ')
 
 NO_PAIRS = "none"
 
@@ -38,11 +38,12 @@ class LabDecisions:
         self.files = files
         self.slug = slug
         self._lab = files.settings.labs.get(slug, LabSettings())
+        path = files.settings.out / "report.txt"
+        self._report = path.read_text("utf-8").splitlines() if path.is_file() else []
         self.lines = [line for line in self._reported() if self._is_about_lab(line)]
 
     def _reported(self) -> list[str]:
-        path = self.files.settings.out / "report.txt"
-        lines = path.read_text("utf-8").splitlines() if path.is_file() else []
+        lines = self._report
         if lines[:1] != [DECISIONS]:
             return []
         return [line for line in takewhile(bool, lines[1:]) if PENDING not in line]
@@ -122,7 +123,8 @@ class LabDecisions:
 
     def acceptable(self) -> dict[str, str]:
         """Return the reasons that withhold grades, and what accepting each does."""
-        matches = filter(None, map(ACCEPTABLE.search, self.lines))
+        lines = filter(self._is_about_lab, self._report)
+        matches = filter(None, map(ACCEPTABLE.search, lines))
         return {match[2]: match[1] for match in matches}
 
     def accept(self, reason: str) -> list[str]:

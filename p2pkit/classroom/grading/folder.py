@@ -10,7 +10,13 @@ from msgspec import structs
 
 from p2pkit.classroom.grading.bindings import NO_HISTORY, Bindings
 from p2pkit.classroom.grading.doubts import withheld
-from p2pkit.classroom.grading.gradebook import Entry, Grade, grade_of
+from p2pkit.classroom.grading.gradebook import (
+    BY_HAND,
+    MAX_ZONE_GAP_S,
+    Entry,
+    Grade,
+    grade_of,
+)
 from p2pkit.classroom.grading.notebooks import Submission
 from p2pkit.classroom.grading.overrides import Override, Overrides
 from p2pkit.classroom.grading.questions import Questions
@@ -23,8 +29,8 @@ from p2pkit.classroom.grading.submissions.attempts import Attempt, Download
 from p2pkit.classroom.grading.submissions.choosing import Chooser, History
 from p2pkit.classroom.grading.submissions.ledger import Ledger
 from p2pkit.classroom.grading.submissions.platforms import parse_time
-from p2pkit.classroom.grading.submissions.register import HOURS_LATE, Register
-from p2pkit.classroom.grading.submissions.times import UNKNOWN, Upload
+from p2pkit.classroom.grading.submissions.register import Register
+from p2pkit.classroom.grading.submissions.times import UNKNOWN, Upload, upload_number
 from p2pkit.classroom.lab_files.release import Course
 from p2pkit.core import LabError
 
@@ -32,12 +38,9 @@ NOT_RUN = "not graded yet: run p2pkit grade without --lab; it needs no download"
 
 NO_FILE = "not graded yet: run p2pkit grade with its download"
 
-NO_NOTEBOOK = (
-    "the upload is no notebook of this lab, or is damaged; grade a new download or the "
-    'notebook itself, enter the final points, or mark it "ignore" under [attempts]'
-)
+NO_NOTEBOOK = "the upload is no notebook of this lab, or is damaged; grade the notebook"
 
-NO_SECONDS = "the penalty depends on the seconds, which Moodle omits; accept the minute"
+NO_SECONDS = f"the penalty depends on the seconds, which Moodle omits; {BY_HAND}"
 
 UNGRADED = NOT_RUN, NO_FILE
 
@@ -237,17 +240,34 @@ class GradesFolder:
         )
         if not (counts and upload):
             return entry
-        label = counts.label._replace(is_late=upload.is_late)
+        is_late = upload.is_late and not self._was_saved_in_time(entry, upload)
+        label = counts.label._replace(is_late=is_late)
         is_exact = upload.time and not upload.doubt
         unreadable = "" if is_exact else self.chooser.worksheets.unreadable_time(counts)
         entry = structs.replace(
             entry, label=label, time=upload.time, time_doubt=unreadable or upload.doubt
         )
-        status = self.register.status_of(counts.label, counts.students, slug)
-        if is_exact and upload.time and HOURS_LATE.search(status):
-            minute = upload.time._replace(latest=upload.time.latest + 59)
+        time = upload.time
+        if (
+            time
+            and time.earliest == time.latest
+            and extensions.hides_seconds(upload.status)
+        ):
+            minute = time._replace(latest=time.latest + 59)
             entry = structs.replace(entry, time=minute, time_doubt=NO_SECONDS)
         return entry if self.settings.timezone else self._without_zone(entry, upload)
+
+    def _was_saved_in_time(self, entry: Entry, upload: Upload) -> bool:
+        """Return whether a download had an upload before its student's due date."""
+        student, slug = entry.key
+        due = self.settings.due(slug, entry.team or [student])
+        margin_s = 0 if self.settings.timezone else MAX_ZONE_GAP_S
+        downloads = self.ledger.index.downloads
+        return due is not None and any(
+            downloads[seen.download].time_s + margin_s <= due.timestamp()
+            for seen in upload.attempt.sightings
+            if seen.download in downloads and upload_number(seen) == upload.number
+        )
 
     def _without_zone(self, entry: Entry, upload: Upload) -> Entry:
         """Return an entry that says how its time compares, in a course without zone."""

@@ -49,9 +49,10 @@ class Questions:
             yield Doubt(history.assumed, "attempt")
         counts = history.counts
         register = self._chooser.register
-        if counts and DRAFT.search(
-            register.status_of(counts.label, counts.students, slug)
-        ):
+        today = (
+            register.status_of(counts.label, counts.students, slug) if counts else ""
+        )
+        if DRAFT.search(today or (history.upload.status if history.upload else "")):
             why = (
                 "Moodle lists the work as a draft, which was not submitted; if it does "
                 'not count, mark it "ignore" under [attempts]'
@@ -61,7 +62,7 @@ class Questions:
         if twin := self.twins.get(student):
             why = (
                 f"the ids {student} and {twin} differ only in leading zeros; if they "
-                "are one student's, correct the roster, or give the id in --names"
+                "are one student's, give the id in --names"
             )
             yield Doubt(why, "ids")
         if self._lacks_attempts:

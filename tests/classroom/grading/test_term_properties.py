@@ -253,7 +253,7 @@ class Course:
         for student, points in given.items():
             if points is None:
                 causes = re.findall(
-                    ".*(?:late_days|attempts]|timezone|--downloaded).*", report
+                    ".*(?:late_days|attempts]|timezone|worksheet).*", report
                 )
                 assert any(re.search(rf"\b{student}\b", it) for it in causes)
             else:

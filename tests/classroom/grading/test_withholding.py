@@ -93,7 +93,8 @@ def test_one_line_settles_all_grades_that_share_a_reason(course):
     with zipfile.ZipFile(f"grades/import/{SLUG}-feedback.zip") as pages:
         assert b"70" not in pages.read(f"ada/{SLUG}_feedback.html")
     (line,) = decisions(course)
-    assert f'set accept = ["no-time"] under [labs.{SLUG}]: ada, ben' in line
+    assert line.endswith(": ada, ben")
+    assert f'set accept = ["no-time"] under [labs.{SLUG}]' in course.read("report.txt")
 
     course.write("course.toml", f'{ROSTER}{PENALTY}labs.{SLUG}.accept = ["no-time"]')
     course.grade()

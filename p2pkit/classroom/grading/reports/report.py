@@ -8,7 +8,6 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, S
 from dataclasses import dataclass, field
 
 from p2pkit.classroom.grading.bindings import NO_HISTORY, WAITS
-from p2pkit.classroom.grading.doubts import Doubt
 from p2pkit.classroom.grading.folder import GradesFolder
 from p2pkit.classroom.grading.gradebook import Grade
 from p2pkit.classroom.grading.overrides import Override
@@ -25,6 +24,8 @@ INFORMATION = "For information:"
 PENDING = "written answers are pending"
 
 INTERRUPTED = "reading it was interrupted, so attempts may be missing; grade it again"
+
+UNTIL_THEN = "; the points are withheld until then"
 
 MAX_ERROR_CHARS = 120
 
@@ -149,8 +150,12 @@ class _LabReport:
                 "partners with different submissions, graded separately: {}": apart,
                 "also submitted the handout without any work, which does not count: "
                 "{}": [*filter(self._has_unused_handout, self.grades)],
+                "0 points for the handout without any work: {}": [
+                    *filter(self._has_only_handout, self.grades)
+                ],
             }
         )
+        yield from sorted({*self._alternatives()})
         yield from self._by_cause(self._remarks, {})
         yield from self._lines(_signs_of_a_changed_lab(self.results))
         yield from self._lines(self._hidden_losses())
@@ -183,6 +188,11 @@ class _LabReport:
             doubts = "; ".join(sorted(set(by_student.values())))
             yield f"{self.slug}: {doubts}. The points stand for {', '.join(by_student)}"
 
+    def _has_only_handout(self, student: str) -> bool:
+        counts = self.folder.histories.get((student, self.slug), NO_HISTORY).counts
+        result = self.grades[student].published
+        return bool(counts and counts.is_untouched and result.earned == 0)
+
     def _has_unused_handout(self, student: str) -> bool:
         history = self.folder.histories.get((student, self.slug), NO_HISTORY)
         if not history.counts or history.counts.is_untouched:
@@ -190,14 +200,14 @@ class _LabReport:
         attempts = (*history.attempts, *history.spares)
         return any(attempt.is_untouched for attempt in attempts)
 
-    def _step(self, doubt: Doubt) -> str:
-        """Return a doubt with the line that settles it for the whole lab."""
-        text = f"{doubt.why}; the points are withheld until then"
-        if doubt.reason is None:
-            return text
-        words = ", ".join(f'"{word}"' for word in (*self.settings.accept, doubt.reason))
-        line = f"accept = [{words}] under [labs.{self.slug}]"
-        return f"{text}; or, to {doubt.effect}, set {line}"
+    def _alternatives(self) -> Iterator[str]:
+        """Yield the settings that settle a doubt for the whole lab."""
+        for student in self.grades.keys() - self.excused:
+            for doubt in self.grades[student].doubts:
+                if doubt.reason:
+                    words = '", "'.join([*self.settings.accept, doubt.reason])
+                    line = f'accept = ["{words}"] under [labs.{self.slug}]'
+                    yield f"{self.slug}: to {doubt.effect} instead, set {line}"
 
     def _remarks(self, _student: str, grade: Grade) -> Iterator[str]:
         """Yield what the teacher has decided about one grade."""
@@ -233,21 +243,26 @@ class _LabReport:
 
     def _unread(self) -> _Lists:
         """Return the students whose work only the worksheet shows, by its cause."""
-        advice = "if that upload is no notebook of this lab, enter the final points"
         students = [
             student
             for student, slug in sorted(self.folder.chooser.unread())
             if slug == self.slug and not self._has_final_points(student)
         ]
-        cause = f"{UNREAD}; grade a new download, or {advice}"
-        return {cause: students} if students else {}
+        sent = {*self.folder.chooser.senders(self.slug)}
+        causes = defaultdict(list)
+        for student in students:
+            step = (
+                "enter the final points" if student in sent else "grade a new download"
+            )
+            causes[f"{UNREAD}; {step}"].append(student)
+        return causes
 
     def _by_cause(
         self, causes: Callable[[str, Grade], Iterable[str]], more: _Lists
     ) -> Iterator[str]:
         students = defaultdict(list)
         for student, grade in self.grades.items():
-            for cause in causes(student, grade):
+            for cause in dict.fromkeys(causes(student, grade)):
                 students[cause].append(student)
         for cause, affected in {**students, **more}.items():
             ids = {student: self._detail(student, cause) for student in affected}
@@ -262,7 +277,7 @@ class _LabReport:
         if student in self.excused:
             return
         history = self.folder.histories.get((student, self.slug), NO_HISTORY)
-        yield from map(self._step, grade.doubts)
+        yield from (doubt.why + UNTIL_THEN for doubt in grade.doubts)
         refused = "" if grade.pending or grade.doubts else grade.result.refused
         if refused and refused != history.doubt:
             yield refused
@@ -273,14 +288,14 @@ class _LabReport:
             line = f"not applied: the override ({row}) {why}"
             if is_movable:
                 attempt = grade.entry.attempt or "all"
-                yield f"{line}; remove it, or set its attempt to {attempt}"
+                yield f"{line}; to apply it, set its attempt to {attempt}"
             elif why != WAITS:
                 yield line
 
     def _detail(self, student: str, cause: str) -> str:
         """Return what tells apart the students who share a cause."""
         for doubt in self.grades[student].doubts if student in self.grades else ():
-            if doubt.detail and self._step(doubt) == cause:
+            if doubt.detail and doubt.why + UNTIL_THEN == cause:
                 return f" ({doubt.detail[:MAX_ERROR_CHARS]})"
         return self._attempt_ids(student) if "[attempts]" in cause else ""
 
@@ -368,7 +383,7 @@ def _unmatched_entries(folder: GradesFolder) -> Iterator[str]:
     for path in ledger.orphans():
         yield (
             f"{path} belongs to no attempt, so a grade may be wrong: grade all "
-            "downloads again, or delete it"
+            "downloads again"
         )
     if unknown := sorted(folder.settings.attempts.keys() - ledger.attempts.keys()):
         yield f"[attempts] names unknown ids: {', '.join(unknown)}"
@@ -400,10 +415,10 @@ def _without_roster(folder: GradesFolder) -> Iterator[str]:
                 yield f"{slug}: the {kind} of {name} matches nobody"
         partners = {student for student, lab in folder.histories if lab == slug}
         if unseen := ", ".join(sorted(partners - submitters)):
-            why = "have no attempt in any lab; check for typos, or add a roster"
+            why = "have no attempt in any lab; add a roster to rule out typos"
             yield f"{slug}: these partners {why}: {unseen}"
     if aliases := folder.aliases():
         yield (
             "without a roster, one student may have several of the ids "
-            f"{', '.join(aliases)}; pass --roster, or give their ids in --names"
+            f"{', '.join(aliases)}; give their ids in --names"
         )

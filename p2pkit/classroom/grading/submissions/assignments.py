@@ -55,6 +55,10 @@ class Assignments:
             attempt.id: {sighting.download for sighting in attempt.sightings}
             for attempt in attempts
         }
+        self._worked: dict[str, set[str]] = defaultdict(set)  # labs, by download
+        for attempt in (attempt for attempt in attempts if not attempt.is_untouched):
+            for sighting in attempt.sightings:
+                self._worked[sighting.download].add(attempt.lab)
         uploads = {id_: self._uploads(id_) for id_ in self._files}
         stated = {id_: self._stated_labs(id_) for id_ in self._files}
         self._labs: dict[str, set[str]] = {}  # by download; empty if it is not evident
@@ -164,8 +168,9 @@ class Assignments:
         fullest = max(
             downloads, key=lambda download: (len(download.holds), download.name)
         )
-        if len(fullest.holds) == 1:
-            return {*fullest.holds}
+        worked = set[str]().union(*(self._worked[other] for other in same))
+        if len(labs := worked & {*fullest.holds} or {*fullest.holds}) == 1:
+            return labs
         submitters = defaultdict(set)
         for attempt, sighting in (
             file for other in same for file in self._files[other]
@@ -240,4 +245,5 @@ def _submitters(files: list[tuple[Attempt, Sighting]]) -> set[object]:
         submitter
         for _, sighting in files
         for submitter in sighting.label.people or [sighting.label.name]
+        if not sighting.label.is_test_student
     }

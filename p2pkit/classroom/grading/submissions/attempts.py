@@ -52,6 +52,7 @@ class Sighting(msgspec.Struct, frozen=True, order=True):
     place: int = 0
     beside: str = ""
     is_unread: bool = False  # whether it is no notebook, such as a PDF file
+    status: str = ""  # in the worksheet that gave `when`
 
 
 class Attempt(msgspec.Struct, frozen=True):

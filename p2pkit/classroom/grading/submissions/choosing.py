@@ -42,8 +42,8 @@ from p2pkit.classroom.grading.submissions.worksheets import UNCHANGED, Worksheet
 UNDECIDED = "it is unknown which attempt is the latest; choose one under [attempts]"
 
 REGROUPED = (
-    "the lab's gradebook first gave the team {}, and now gives {}; restore its groups, "
-    'or to confirm, mark the attempt "counts" under [attempts]'
+    "the lab's gradebook first gave the team {}, and now gives {}; to confirm, "
+    'mark the attempt "counts" under [attempts]'
 )
 
 SEVERAL_MARKED = 'several attempts are marked "counts" under [attempts]; keep one mark'
@@ -52,7 +52,7 @@ SETTLE = 'to confirm or change this, mark an attempt "counts" under [attempts]'
 
 DISPUTED = (
     "exports of the same date disagree on the members of the submission; grade a new "
-    "export, or list the members in --names"
+    "export"
 )
 
 LEFT_OUT = (
@@ -208,6 +208,11 @@ class Chooser:
         times = [unix_time(sighting.when, self.settings) for sighting in sightings]
         return max([0.0, *times, *(date for date in dates if date <= time.time())])
 
+    def senders(self, slug: str) -> Iterator[str]:
+        """Yield the students who sent another lab's notebook to a lab's assignment."""
+        for stray in self._strays[slug]:
+            yield from map(self.spelling, stray.students)
+
     def unread(self) -> set[tuple[str, str]]:
         """Return the students and labs that have a submission, but no attempt."""
         # A worksheet that gives no attempt a time may be another assignment's.
@@ -218,10 +223,7 @@ class Chooser:
             and self.assignments.accepted(attempt)
         }
         listed = {
-            (self.spelling(student), slug)
-            for slug, strays in self._strays.items()
-            for stray in strays
-            for student in stray.students
+            (name, slug) for slug in [*self._strays] for name in self.senders(slug)
         }
         for lab in labs:
             labels = (attempt.label for attempt in self.paired if attempt.lab == lab)
@@ -237,6 +239,9 @@ class Chooser:
             key = attempt.lab, attempt.label.platform, attempt.label.text, is_apart
             sightings = accepted or attempt.sightings
             by_submitter[key].append(structs.replace(attempt, sightings=sightings))
+        for (_, platform, _, _), attempts in by_submitter.items():
+            if platform == "moodle":
+                self.worksheets.find_outdated(attempts)
         for (_, platform, _, _), attempts in by_submitter.items():
             if platform == "moodle":
                 paired = self.worksheets.paired(attempts)
@@ -258,7 +263,7 @@ class Chooser:
             if self.assignments.accepted(attempt):
                 newest = max(self._exported[attempt.lab], self._export_date(attempt))
                 self._exported[attempt.lab] = newest
-            if not (attempt.students or is_ignored):
+            if not (attempt.students or is_ignored or attempt.label.is_test_student):
                 self._unassign(attempt, attempt.problem)
             groups = self.ignored if is_ignored else self._groups
             # Ids that differ only in case share a folder on many systems.
@@ -385,11 +390,9 @@ class Chooser:
         if pool.is_marked:
             return SEVERAL_MARKED
         uploads = [*map(self._last, candidates)]
-        if any(upload.doubt == UNCHANGED for upload in uploads):
-            return f"{UNCHANGED}, or choose an attempt under [attempts]"
-        if all(upload.date for upload in uploads):
-            return UNDECIDED
-        return f"{UNDECIDED}, or grade the earlier download again"
+        is_ordered = len({upload.date for upload in uploads}) == len(uploads)
+        is_unchanged = any(upload.doubt == UNCHANGED for upload in uploads)
+        return UNCHANGED if is_ordered and is_unchanged else UNDECIDED
 
     def _assumptions(self, counts: Attempt, pool: _Pool) -> Iterator[Assumption]:
         compared = pool.competing

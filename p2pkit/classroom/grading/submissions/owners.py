@@ -25,8 +25,8 @@ OTHER_TEAM = (
 )
 
 KEPT = (
-    "it stays assigned as it was first read, but now {}; correct the roster, give an "
-    'id from the roster in --names, or mark it "ignore" under [attempts]'
+    "it stays assigned as it was first read, but now {}; give an id from the "
+    "roster in --names"
 )
 
 UNBOUND = "its team is from a row of --names without a lab; begin the row with {}/"

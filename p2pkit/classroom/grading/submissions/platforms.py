@@ -18,6 +18,7 @@ from typing import Any, NamedTuple
 
 from p2pkit.classroom.grading.notebooks import Unreadable, content
 from p2pkit.classroom.grading.settings import Platform
+from p2pkit.classroom.lab_files.rosters import TEST_STUDENT
 from p2pkit.classroom.lab_files.tables import plain_word
 from p2pkit.core import LabError
 from p2pkit.core.libraries import load
@@ -95,6 +96,10 @@ class Label(NamedTuple):
     attempt: str = ""  # Canvas's attachment id, which grows with time
     entry: str = ""  # the whole name of the file or folder
     own: str = ""  # the part of that name that the student chose
+
+    @property
+    def is_test_student(self) -> bool:
+        return self.platform == "canvas" and self.name in TEST_STUDENT
 
 
 def labels_of(

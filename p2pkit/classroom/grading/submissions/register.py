@@ -50,11 +50,8 @@ NO_SUBMISSION = re.compile(r"No submission|Keine Abgabe")
 DRAFT = re.compile(r"(^| - )(Draft|Entwurf)")
 """How it begins if the student has uploaded a file, but has not submitted it."""
 
-SECONDS_LATE = re.compile(r"(\d+) (?:secs?|Sek\w*\.?) (?:late|zu spät|verspätet)")
+SECONDS_LATE = re.compile(r" - (?:\d+ \S+ )?(\d+) (?:sec|Sek)")
 """The seconds that the listed time lacks, since Moodle's due dates have none."""
-
-HOURS_LATE = re.compile(r"\d (day|hour|Tag|Stunde)[^-]* (late|zu spät|verspätet)")
-"""A status without them; Moodle writes only the two largest units."""
 
 MOODLE_DROPS = str.maketrans("_", " ", "&<>\"`|':\\/")
 """How Moodle rewrites a name for a file."""

@@ -117,7 +117,9 @@ def _with_listed_times(
 ) -> set[Sighting]:
     """Add the worksheets' times that were stored with a submission's other files."""
     return {sighting} | {
-        structs.replace(sighting, when=seen.when, worksheet_s=seen.worksheet_s)
+        structs.replace(
+            sighting, when=seen.when, worksheet_s=seen.worksheet_s, status=seen.status
+        )
         for other, seen in files
         if other.id != attempt.id and seen.worksheet_s
     }

@@ -13,6 +13,7 @@ from typing import NamedTuple
 from p2pkit.classroom.grading.settings import Settings
 from p2pkit.classroom.grading.submissions.attempts import Attempt, Sighting
 from p2pkit.classroom.grading.submissions.platforms import parse_time
+from p2pkit.classroom.grading.submissions.register import DRAFT
 
 MAX_ZONE_OFFSET_S = 14 * 3600
 """How far the date of a zip's entry, which has no zone, may be off."""
@@ -55,6 +56,7 @@ class Upload(NamedTuple):
     date: float = 0.0  # of its first copy, or of Moodle's download; 0 if it is unknown
     doubt: str = ""  # why the time is not exact, and what to do
     is_ordered: bool = False  # whether the order of Moodle's downloads holds for it
+    status: str = ""  # in Moodle's worksheet
 
     def precedes(self, other: Upload) -> bool:
         """Return whether this upload is known to be the earlier one."""
@@ -90,20 +92,24 @@ def first_upload(last: Upload, uploads: Sequence[Upload]) -> Upload:
     """Return the upload whose time counts: the file's first after any other file.
 
     An upload that may have been replaced before `last` only widens the interval.
+    A draft's time does not count. A file that no worksheet dates may have been a draft,
+    so it cannot overrule a status that says how late the last upload is.
     """
     held = last
     content = last.attempt.content
     others = [upload for upload in uploads if upload.attempt.content != content]
     for upload in uploads:
-        if upload.attempt.content != content or upload == last:
+        if upload.attempt.content != content or DRAFT.search(upload.status):
             continue
         if any(upload.precedes(other) and other.precedes(last) for other in others):
             continue
         if held.time and upload.time:
             earliest = min(held.time.earliest, upload.time.earliest)
             latest = held.time.latest
-            doubt = held.doubt or upload.doubt
-            if upload.time.latest < latest and _has_none_between(upload, last, others):
+            may_be_draft = upload.doubt and any(map(str.isdigit, last.status))
+            doubt = held.doubt if may_be_draft else held.doubt or upload.doubt
+            is_earlier = upload.time.latest < latest and not may_be_draft
+            if is_earlier and _has_none_between(upload, last, others):
                 held = upload
                 latest = upload.time.latest
             held = held._replace(time=Interval(earliest, latest), doubt=doubt)

@@ -8,7 +8,8 @@ A student may upload between the worksheet and the download. The dates inside th
 say when it was made, however long its transfer took and whenever it was copied. A
 worksheet that is older, or that lists a later upload, gives only an interval. The dates
 have no zone, so the teacher is asked for the server's if it could change a penalty.
-They miss an old worksheet that was edited or copied, and a zip that was packed again.
+They miss a zip that was packed again, and an old worksheet that was edited or copied,
+unless it lacks some student's upload.
 Unless that zone is stated, they can also miss an upload between a zip and its copy.
 """
 
@@ -52,18 +53,18 @@ NO_WORKSHEET = (
 )
 
 OTHER_ZONE = (
-    "if the dates in the zip mislead, set server_timezone in course.toml to the zone "
-    "of Moodle's server, or grade the zip with --downloaded TIME"
+    "the dates in the zip precede the submission; set server_timezone in course.toml "
+    "to the zone of Moodle's server"
 )
 
 OLD_WORKSHEET = (
     "the worksheet may have been saved before the download; download the worksheet "
-    f"again, or {OTHER_ZONE}"
+    "again"
 )
 
 LATER_UPLOAD = (
     "the worksheet has a later submission than the download, or one too close to "
-    f"it; grade a new download, or {OTHER_ZONE}"
+    "it; grade a new download"
 )
 
 UNCHANGED = (
@@ -72,8 +73,8 @@ UNCHANGED = (
 )
 
 NOT_LISTED = (
-    "the worksheet lists no submission, so it was removed or came after the worksheet; "
-    "download the worksheet again"
+    'the worksheet lists no submission; if it was removed, mark it "ignore" under '
+    "[attempts], and else download the worksheet again"
 )
 
 
@@ -82,6 +83,7 @@ class _Listed(NamedTuple):
 
     at: float
     lead_s: float  # how long before the download the worksheet was saved
+    status: str
 
 
 class _Snapshot(NamedTuple):
@@ -92,15 +94,19 @@ class _Snapshot(NamedTuple):
     saved_s: float  # the date of the download's file, which no upload in it can follow
     listed: frozenset[float] = frozenset()  # in its own worksheets
     stale: frozenset[float] = frozenset()  # in older ones
+    status: str = ""  # of the last upload that is listed before the download
 
     def before_download(self, times: frozenset[float]) -> set[float]:
         return {time_s for time_s in times if _is_before(time_s, self.download_s)}
 
     def with_times(self, times: list[_Listed]) -> _Snapshot:
         """Add listed times, which are stale if their worksheet is the older file."""
-        stale = frozenset(time_s for time_s, lead_s in times if lead_s > TRANSFER_S)
-        listed = frozenset(time_s for time_s, lead_s in times if lead_s <= TRANSFER_S)
-        return self._replace(listed=listed, stale=stale)
+        stale = frozenset(time.at for time in times if time.lead_s > TRANSFER_S)
+        listed = frozenset(time.at for time in times if time.lead_s <= TRANSFER_S)
+        held = [time for time in times if _is_before(time.at, self.download_s)]
+        held.sort(key=lambda time: (time.at, -time.lead_s, time.status))
+        status = held[-1].status if held else ""
+        return self._replace(listed=listed, stale=stale, status=status)
 
 
 class Worksheets:
@@ -116,6 +122,7 @@ class Worksheets:
         self.downloads = downloads
         self.register = register
         self.settings = settings
+        self._outdated: set[str] = set()  # downloads that follow today's worksheet
         self._packed: dict[str, float] = defaultdict(float)  # the newest date
         server = settings.overridden(timezone=settings.server_timezone)
         for sighting in (seen for attempt in attempts for seen in attempt.sightings):
@@ -133,23 +140,34 @@ class Worksheets:
             for id_ in downloads
         }
 
+    def find_outdated(self, attempts: list[Attempt]) -> None:
+        """Note a download with an unmarked upload that today's worksheet lacks."""
+        last = self.uploads(self.paired(attempts))[-1]
+        is_open = last.attempt.content and last.attempt.id not in self.settings.attempts
+        if is_open and last.doubt in (UNCHANGED, NOT_LISTED):
+            self._outdated.add(
+                max(last.attempt.sightings, key=self._download_s).download
+            )
+
     def paired(self, attempts: list[Attempt]) -> list[Attempt]:
         """Return attempts with the time in today's worksheet, for the ledger to keep.
 
         The worksheet goes with the newest download, and with those that have none yet.
         """
-        when = self._listed_today(attempts[0])
-        path = self._path(attempts[0].lab)
+        first = attempts[0]
+        when = self._listed_today(first)
+        path = self._path(first.lab)
         if not (when and path and parse_time(when)):
             return attempts
-        saved_s = path.stat().st_mtime
-        wanted = self._needing_worksheet(attempts)
+        status = self.register.status_of(first.label, first.students, first.lab)
+        saved_s = dict.fromkeys(self._needing_worksheet(attempts), path.stat().st_mtime)
+        saved_s |= dict.fromkeys(saved_s.keys() & self._outdated, UNDATED_S)
         paired = []
         for attempt in attempts:
             added = {
-                structs.replace(sighting, when=when, worksheet_s=saved_s)
-                for sighting in attempt.sightings
-                if sighting.download in wanted
+                structs.replace(seen, when=when, worksheet_s=sheet_s, status=status)
+                for seen in attempt.sightings
+                if (sheet_s := saved_s.get(seen.download)) is not None
             }
             sightings = tuple(sorted({*attempt.sightings, *added}))
             paired.append(structs.replace(attempt, sightings=sightings))
@@ -175,7 +193,7 @@ class Worksheets:
         if text == "" and path:
             saved_s = path.stat().st_mtime
             is_newer = saved_s >= min(map(self._latest_s, counts.sightings))
-            return f"{NOT_LISTED}, or decide under [attempts]" if is_newer else ""
+            return NOT_LISTED if is_newer else ""
         listed_s = unix_time(text or "", self.settings)
         uploads = [
             upload for upload in uploads if upload.attempt.label.platform == "moodle"
@@ -188,10 +206,14 @@ class Worksheets:
         ]
         if not listed_s or _is_before(listed_s, max(downloads_s, default=inf)):
             return ""
-        advice = (
-            'if that upload is no notebook, mark an attempt "counts" under [attempts]'
-        )
-        return f"{LATER_UPLOAD}, or {advice}"
+        return self._later_upload(listed_s, counts)
+
+    def _later_upload(self, listed_s: float, attempt: Attempt) -> str:
+        """Return the step for a listed time that follows an attempt's downloads."""
+        downloads = (self.downloads.get(seen.download) for seen in attempt.sightings)
+        saved_s = max((file.time_s for file in downloads if file), default=0.0)
+        is_certain = self.settings.server_timezone or not _is_before(listed_s, saved_s)
+        return LATER_UPLOAD if is_certain else OTHER_ZONE
 
     def unreadable_time(self, attempt: Attempt) -> str:
         """Return what to do if an attempt has a time that cannot be read."""
@@ -203,7 +225,7 @@ class Worksheets:
 
     def _upload(self, snapshot: _Snapshot, snapshots: list[_Snapshot]) -> Upload:
         """Return the upload that a download has."""
-        download_s, attempt, saved_s, listed, stale = snapshot
+        download_s, attempt, saved_s, listed, stale, status = snapshot
         taken: set[float] = set()  # by the files that this one replaced
         own = snapshot.before_download(listed)
         for other in snapshots:
@@ -220,14 +242,16 @@ class Worksheets:
         elif max(listed | stale, default=None) in taken:
             doubt = UNCHANGED
         elif listed:
-            doubt = LATER_UPLOAD
+            doubt = self._later_upload(min(listed), attempt)
         elif stale:
             doubt = OLD_WORKSHEET
         else:
             doubt = NOT_LISTED if self._listed_today(attempt) == "" else NO_WORKSHEET
         is_ordered = doubt != UNCHANGED and download_s < inf
         date = download_s if download_s < inf else 0.0
-        return Upload(attempt, time, date=date, doubt=doubt, is_ordered=is_ordered)
+        return Upload(
+            attempt, time, date=date, doubt=doubt, is_ordered=is_ordered, status=status
+        )
 
     def _snapshots(self, attempt: Attempt) -> list[_Snapshot]:
         times: dict[_Snapshot, list[_Listed]] = {}
@@ -243,7 +267,9 @@ class Worksheets:
                 continue
             listed = times.setdefault(snapshot, [])
             if listed_s:
-                listed.append(_Listed(listed_s, self._lead_s(sighting)))
+                listed.append(
+                    _Listed(listed_s, self._lead_s(sighting), sighting.status)
+                )
         snapshots = [snapshot.with_times(listed) for snapshot, listed in times.items()]
         return snapshots or [_Snapshot(inf, attempt, inf)]
 

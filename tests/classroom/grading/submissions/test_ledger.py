@@ -91,7 +91,8 @@ def test_files_without_an_order_share_no_time(term: Term) -> None:
     term.grade("a.zip", term.download("b.zip", {ADA: notebook(20)}), status=1)
     for one in ledger.Ledger(Path("grades")).attempts:
         term.write("course.toml", f'{SETTINGS}attempts.{one} = "counts"')
-        assert "enter late_days" in term.grade()
+        assert "its time in the worksheet did not" in term.grade()
+        assert term.points() == {"ada": None}
 
 
 def test_a_worksheet_that_is_newer_than_the_download_is_reported(term: Term) -> None:
@@ -451,7 +452,7 @@ def test_a_migrated_attempt_has_no_file_date(term: Term, day: int, points: int) 
     term.accept("attempt", "no-time")
     write_old_grades(term)
     new = term.download("new.zip", {f"ada/{FILE}": notebook(100)}, 2)
-    assert "grade the earlier download again" in term.grade(new, status=1)
+    assert "choose one under [attempts]" in term.grade(new, status=1)
     assert term.points() == {"ada": None}
 
     term.grade(term.download("old.zip", {f"ada/{FILE}": notebook(70)}, day))

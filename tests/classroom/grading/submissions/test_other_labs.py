@@ -147,7 +147,7 @@ def test_a_group_gets_no_time_from_the_roster(term, day, other_day, points) -> N
     term.write("course.toml", SETTINGS + DUE)
     files = {f"red_11_assignsubmission_file/{SLUG}.ipynb": notebook(90)}
     said = term.grade(term.download("a.zip", files))
-    assert "set the lab's gradebook to a new worksheet, or enter late_days" in said
+    assert "set the lab's gradebook to a new worksheet;" in said
     assert "the teams are the roster's groups" in said
     assert term.points() == {"ada": None, "ben": None}
 

@@ -76,6 +76,6 @@ def test_stored_groups_follow_the_case_of_the_roster(course: Term) -> None:
 
 def test_reports_a_partner_without_any_attempt_or_roster(course: Term) -> None:
     course.write("course.toml", 'pairs = [["Ada", "bne"]]\n')
-    assert "typos, or add a roster: bne\n" in course.grade(upload(course, "ada/", 50))
+    assert "rule out typos: bne\n" in course.grade(upload(course, "ada/", 50))
     course.download("next.zip", {f"bne/{NEXT}.ipynb": notebook(60)})
     assert "typos" not in course.grade("next.zip")

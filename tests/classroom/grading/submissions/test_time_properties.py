@@ -149,7 +149,7 @@ class Course:
         history = chooser.histories["ada", "lab"]
         self.counts = history.counts
         if not (history.counts and history.upload):
-            assert "[attempts]" in history.doubt
+            assert history.doubt.endswith(("[attempts]", "the worksheet again"))
             return None
         entry = Entry(Record("", Result("ada", "lab", "", 100, 100)))
         entry = structs.replace(entry, time=history.upload.time)

@@ -174,7 +174,7 @@ def test_a_late_copy_withholds_until_its_time_is_stated(term: Term, stated) -> N
     worksheet(term, ada=8)
     name = download(term, "ada", 100, 6)
     os.utime(name, (datetime(2026, 12, 9).timestamp(),) * 2)
-    assert "--downloaded TIME" in term.grade(name)
+    assert "set server_timezone" in term.grade(name)
     assert term.points() == {"ada": None}
 
     term.grade(name, "--downloaded", stated)
@@ -205,9 +205,9 @@ def test_a_slow_or_copied_download_withholds_nothing(term, sheet_s, zip_s) -> No
 
 
 @pytest.mark.parametrize(("zone", "points"), [("UTC", 100), ("Etc/GMT+8", None)])
-def test_asks_for_a_zone_that_could_make_the_worksheet_old(term, zone, points) -> None:
+def test_withholds_if_a_zone_could_make_the_worksheet_old(term, zone, points) -> None:
     said = term.grade(saved_after_packing(term, 7 * 3600, 8 * 3600 + 20))
-    assert "set server_timezone" in " ".join(said.split())
+    assert "download the worksheet again" in " ".join(said.split())
     assert term.points() == {"ada": None}
 
     zones = f'timezone = "UTC"\nserver_timezone = "{zone}"\n'
