@@ -4,7 +4,7 @@ Each class names its description in one line, so a pasted copy keeps it. The fun
 here read the attributes that the listings define. See `core.description`.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from hashlib import sha1
 from itertools import groupby
@@ -378,6 +378,22 @@ def walk(node: Actor, words: str = "birch", walkers: int = 3) -> Script:
     return scripts.describe_hits(node, words, hits, scripts.FIRST_HIT)
 
 
+def share(node: Actor, name: str = "my song.mp3") -> Script:
+    """Share a file with this name."""
+    outcome = yield from scripts.share(node, name)
+    node.stage.memory.setdefault("shared", {})[node.index, name] = None
+    return outcome
+
+
+def _share_again(nodes: Sequence[Actor]) -> Script:
+    """Give restarted nodes their files back; the listings save only their links."""
+    for node in nodes:
+        for index, name in list(node.stage.memory.get("shared", ())):
+            if index == node.index:
+                yield from scripts.share(node, name)
+    yield from scripts.share_songs(nodes)
+
+
 def _search_for_a_song(stage: Stage, limit: int, label: str) -> Script:
     node = stage.pick()
     own = scripts.file_keyword(node)
@@ -461,7 +477,7 @@ _SEARCH_SCENE = Scene(
     period_s=4.0,
     concurrency=1,
     latency_s=0.15,
-    _after_restart=scripts.share_songs,
+    _after_restart=_share_again,
 )
 
 FLOODING = Description(
@@ -473,7 +489,7 @@ FLOODING = Description(
         "Search for birch with a TTL of 1, 2 and 3, and see how far it gets.",
         "Share a file at one node and search for it from another.",
     ),
-    actions=(search, scripts.share),
+    actions=(search, share),
     scene=_SEARCH_SCENE,
     drawing=Drawing(
         lambda _: Look(),
@@ -504,7 +520,7 @@ RANDOM_WALK = replace(
         "Walk with 1 and with 8 walkers: more of them find the file sooner.",
         "Share a file at one node and walk to it: a rare file takes many steps.",
     ),
-    actions=(walk, scripts.share),
+    actions=(walk, share),
     scene=replace(
         _SEARCH_SCENE,
         workload=lambda stage: _search_for_a_song(stage, 3, scripts.FIRST_HIT),

@@ -14,6 +14,7 @@ Left out: the expanding ring (4), replication (5), finding and replacing neighbo
 downloads, retransmission, forgetting old queries, and every limit and defense.
 """
 
+import json
 import re
 from collections.abc import Sequence
 from contextlib import suppress
@@ -93,6 +94,14 @@ class Flooding(Protocol):
             with suppress(RequestTimeout):
                 await self.ask(peer, Connect())  # a lost reply leaves a one-way link
                 self.links.add(peer)
+
+    def save(self) -> bytes:
+        """Keep the links over a restart, since the neighbors keep their ends."""
+        return json.dumps(sorted(self.links)).encode()
+
+    def restore(self, saved: bytes) -> None:
+        """Load the links."""
+        self.links = {(host, port) for host, port in json.loads(saved)}
 
     def share(self, name: str, data: bytes = b"") -> None:
         """Offer a file to the searches of other nodes."""

@@ -12,6 +12,7 @@ neighbors, downloads, retransmission, and every limit and defense. Duplicates ar
 detected, so each duplicated packet becomes one more walker.
 """
 
+import json
 import re
 from collections.abc import Sequence
 from contextlib import suppress
@@ -104,6 +105,14 @@ class RandomWalk(Protocol):
             with suppress(RequestTimeout):
                 await self.ask(peer, Connect())  # a lost reply leaves a one-way link
                 self.links.add(peer)
+
+    def save(self) -> bytes:
+        """Keep the links over a restart, since the neighbors keep their ends."""
+        return json.dumps(sorted(self.links)).encode()
+
+    def restore(self, saved: bytes) -> None:
+        """Load the links."""
+        self.links = {(host, port) for host, port in json.loads(saved)}
 
     def share(self, name: str, data: bytes = b"") -> None:
         """Offer a file to the searches of other nodes."""

@@ -4,9 +4,11 @@ import networkx as nx
 import pytest
 
 from p2pkit import Cluster
+from p2pkit.core import format_address
 from p2pkit.observe import search
 from p2pkit.textbook import Flooding, RandomWalk
 from tests.support.strict_log import STRICT_LOG
+from tests.systems.scene_user import using
 
 pytestmark = STRICT_LOG
 
@@ -28,6 +30,31 @@ def test_a_flood_costs_2e_minus_n_plus_1_and_finds_every_file(seed, topology):
         assert found.questions == 2 * graph.number_of_edges() - 64 + 1
         assert len(found.hits) == 2
         assert search.recall(net.snapshot(details=True), "n00", "blue", found.hits)
+
+
+@pytest.mark.parametrize("design", [Flooding, RandomWalk])
+def test_links_work_both_ways_after_restarts(design):
+    with Cluster(design, 16, carrier="virtual", seed=1).wait_ready() as cluster:
+        cluster.kill([2, 4, 5, 9])
+        for index in 2, 4, 5, 9:
+            cluster.restart(index)
+        links = {format_address(x.address): x.inspect()["links"] for x in cluster}
+
+    assert [(a, b) for a in links for b in links[a] if a not in links[b]] == []
+
+
+@pytest.mark.parametrize(
+    ("demo", "action"),
+    [("textbook-flooding", "search"), ("textbook-random-walk", "walk")],
+)
+def test_a_file_shared_in_the_demo_returns_after_a_restart(demo, action):
+    with using(demo, 8) as user:
+        user.act("share", "n03", name="essay.txt")
+        user.do("kill", node="n03")
+        user.do("restart", node="n03")
+        user.wait(2)
+
+        assert "from n03" in user.act(action, "n05", words="essay")
 
 
 @pytest.mark.parametrize("ttl", [1, 2, 3])
