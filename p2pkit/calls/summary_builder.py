@@ -498,7 +498,23 @@ class SummaryBuilder:
         has_asked = cause and not cause.is_forward and cause.source != result.target
         if has_asked and result.source in targets:
             return route[: targets.index(result.source) + 1]
-        return _without_exchange(route)
+        return _without_exchange(self._without_detour(route))
+
+    def _without_detour(self, route: list[CallMessage]) -> list[CallMessage]:
+        """Return the first message alone, if the caller asked several peers at once.
+
+        When it asks one of them again, the peer that woke it has not led it there.
+        """
+        summary = self.summary
+        if summary.route != "all" or not route or route[-1].source != summary.origin:
+            return route
+        asked = {
+            sent.target: sent
+            for sent in summary.forward
+            if sent.is_first and not sent.parent
+        }
+        finder = route[-1].target
+        return [asked[finder]] if len(asked) > 1 and finder in asked else route
 
     def _results(self, last: LoggedMessage | None) -> list[LoggedMessage]:
         """Return the messages that brought the result to the caller, earliest first."""

@@ -22,8 +22,8 @@ GAPS = {
     "late": "Incomplete: it was still active at the time limit.",
     "replaced": "Incomplete: it was still active when the next call began.",
     "closed": "Incomplete: it was still active when the cluster closed.",
-    "exchanged": "Incomplete: it woke, or was woken by, another call or a background "
-    "method, whose messages are not counted.",
+    "exchanged": "Incomplete: other calls or background tasks may have sent messages "
+    "for it, which are not counted.",
     "rounds": "Incomplete: timers that it did not start may carry it further, and "
     "their messages are not counted.",
     "raw": "Incomplete: crafted packets that are no whole datagrams are not counted.",
@@ -206,7 +206,10 @@ def _ending(summary: CallSummary, *, is_action: bool) -> str:
     if summary.result:
         return f"it returned {summary.result}{_finders(summary)}{after}"
     if is_action and summary.took_s and summary.spread_s is None:
-        return f"it took {duration_text(summary.took_s)}"
+        # An action that has not waited for any message says nothing of the network.
+        fastest_s = min((sent.took_s for sent in summary.messages), default=0.0)
+        has_waited = summary.took_s >= fastest_s
+        return f"it took {duration_text(summary.took_s)}" if has_waited else ""
     is_running = not summary.is_complete and summary.took_s is None
     return "it has not returned yet" if is_running else ""
 
