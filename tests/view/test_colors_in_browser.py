@@ -15,7 +15,7 @@ from tests.systems.scene_user import User
 
 pytestmark = [pytest.mark.browser, pytest.mark.slow]
 
-QUICK = "dynamo", "storage", "kademlia"
+QUICK = "dynamo", "storage", "kademlia", "gossipsub", "ipfs"
 
 DRAWN = """async (view) => {
     view.player.rest();
@@ -52,6 +52,36 @@ DRAWN = """async (view) => {
     const { hues } = scene.legend;
     return { rows, nodes, figure, hues, summary, caller: route?.caller };
 }"""
+
+STROKES = """(view, name) => {
+    view.select(name);
+    view.changed.all = true;
+    view.tick(performance.now());
+    view.chrome();
+    const { labels, drawing, player, scene } = view, links = [], rings = [];
+    const context = labels.canvas.getContext("2d");
+    labels.join = (_, a, b) => links.push([b, context.strokeStyle]);
+    context.arc = (x, y, radius) => rings.push([x, y, radius, context.strokeStyle]);
+    labels.paint();
+    delete labels.join;
+    delete context.arc;
+    const drawn = (peer) => view.kindOf([name, peer].sort().join("\\n"));
+    const kindsTo = (peer) => [...scene.edges.values()]
+        .filter(([a, b]) => a === name && b === peer).map(([, , kind]) => kind);
+    const isShared = (peer) => kindsTo(peer).some((kind) => !drawing.isLocal(kind));
+    const [x, y] = labels.at(name), trails = drawing.hasTrails ? drawing.trails : [];
+    return {
+        links: links.filter(([peer]) => isShared(peer) && !scene.isAttacker(peer))
+            .map(([peer, color]) => [color, view.looks.kindColor(drawn(peer))]),
+        radii: rings.filter((ring) => ring[0] === x && ring[1] === y)
+            .map(([, , radius, color]) => [color, radius]),
+        ring: player.route && view.looks.endColor(player.route.fills[name]),
+        ink: view.looks.inks.ink,
+        trails: trails.map(([, , category]) => drawing.trailColor(category)),
+        arrows: player.route?.arrows.map((arrow) => player.color(arrow)) ?? [],
+    };
+}"""
+"""Selects a node, and returns what is then painted of its links and around it."""
 
 CALL_MARKS = {"caller": "caller", "result": "gave the result"}
 """The legend's words for the looks of the figure's nodes that have a ring."""
@@ -111,6 +141,14 @@ def check_figure(drawn):
             assert node["ring"] == colors[text], node
 
 
+def check_selected_caller(strokes):
+    """The ring of the selection leaves the caller's, and no trail joins the route."""
+    radii = dict(strokes["radii"])
+    if strokes["ring"] != strokes["ink"]:
+        assert radii[strokes["ink"]] >= radii[strokes["ring"]] + 3, strokes
+    assert not set(strokes["trails"]) & set(strokes["arrows"])
+
+
 @pytest.mark.parametrize(
     "demo",
     [
@@ -129,7 +167,17 @@ def test_a_node_has_the_color_of_its_state(demo, visitor, tmp_path):
         show_a_call(user)
         drawn = visitor.evaluate(DRAWN)
         user.take_picture()
+        caller = drawn["caller"]
+        is_node = caller in {node["name"] for node in drawn["nodes"]}
+        with_call = visitor.evaluate(STROKES, caller) if is_node else None
+        visitor.evaluate("view => view.player.clear()")
+        without_call = visitor.evaluate(STROKES, drawn["nodes"][-1]["name"])
 
+    if with_call:
+        check_selected_caller(with_call)
+    assert without_call["links"] or demo != "gossipsub"
+    for painted, of_legend in without_call["links"]:
+        assert painted == of_legend
     check_colors(drawn)
     check_figure(drawn)
     assert drawn["summary"]

@@ -327,7 +327,7 @@ def changes_since(
     faults = [note for note in notes if note.groups]
     if any(note.at_s > began_s and note.until_s is None for note in faults):
         changes.append("links were cut or slowed")
-    if any(note.at_s <= began_s < (note.until_s or 0.0) for note in faults):
+    if any(began_s < (note.until_s or 0.0) for note in faults):
         changes.append("links were restored")
     return f"Since this call, {', and '.join(changes)}." if changes else ""
 

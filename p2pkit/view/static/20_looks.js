@@ -201,7 +201,8 @@ class Looks {
 
   // The legend of the moving dots.
   messageRows() {
-    return Object.keys(this.messages).map((label) => [`${this.message(label).shape} small`, this.message(label).color, label]);
+    const rows = Object.keys(this.messages).map((label) => [`${this.message(label).shape} small`, this.message(label).color, label]);
+    return this.byColor.has(undefined) ? [...rows, ["dot small", this.colors.other, "other messages"]] : rows;
   }
 
   // Rows of [mark, color, text].
@@ -247,6 +248,11 @@ class Looks {
       else if (isRow) rows.push(["line thin", this.drawing.localColor(kind), `${kind} (of one node)`]);
       else rows.push(["line thin", translucent(this.inks.edge, 0.35), kind]);
     }
+    const { selection: { node: chosen }, player, hasOneWayLinks } = this.drawing.view;
+    for (const kind of chosen && !isRow && !player.hops.length ? kinds : []) {
+      if (this.drawing.isLocal(kind)) rows.push(["line thin", this.drawing.localColor(kind), `${kind} of ${chosen}`]);
+    }
+    if (hasOneWayLinks) rows.push(["note", "", "→ one-way link"]);
     if (this.drawing.view.hasCutLinks) rows.push(["dash thin", this.inks.danger, "cut link"]);
     if (this.drawing.view.hubs.size) rows.push(["large", this.inks.muted, "hub"]);
     if (this.roles.includes(ATTACKER)) {

@@ -2,6 +2,7 @@
 
 import { paintInside } from "./modules/large.js";
 import { MAX_PRESENTED, nameMargins, paintNames, placeNames } from "./modules/names.js";
+import { isCut } from "./modules/partition.js";
 import { around, beside, Room } from "./modules/room.js";
 import { curve } from "./modules/shapes.js";
 
@@ -82,13 +83,13 @@ class Layer {
     return (this.stage.network.body.nodes[name]?.options.size ?? 5) * this.scale;
   }
 
-  ring(context, name, color, width, dashes = []) {
+  ring(context, name, color, width, dashes = [], gap = 0) {
     const at = this.at(name);
     if (!at) return;
     Object.assign(context, { strokeStyle: color, lineWidth: width });
     context.setLineDash(dashes);
     context.beginPath();
-    context.arc(...at, this.view.drawing.reach(this, name) + (this.view.drawing.isLarge ? 3.5 : 4.5), 0, 7);
+    context.arc(...at, this.view.drawing.reach(this, name) + gap + (this.view.drawing.isLarge ? 3.5 : 4.5), 0, 7);
     context.stroke();
     context.setLineDash([]);
   }
@@ -135,7 +136,7 @@ class Labels extends Layer {
     for (const name of dead) if (stage.shown.nodes.has(name)) this.paintCrash(context, name);
     for (const name of pointed) this.ring(context, name, inks.accent, 4);
     for (const name of view.picker.names) this.ring(context, name, this.looks.sideColor(0), 4);
-    if (node) this.ring(context, node, inks.ink, 2.5);
+    if (node) this.ring(context, node, inks.ink, 2.5, [], route?.ends.includes(node) || joined.includes(node) ? 4 : 0);
     paintNames(context, this, tags);
     const others = !presented.length && stage.shown.nodes.size <= (route ? MAX_LABELS_BESIDE_ROUTE : MAX_LABELS) ? [...stage.shown.nodes.keys()].filter((name) => !needed.includes(name)) : [];
     for (const placed of [...names, ...others.flatMap((name) => this.placeName(context, name, false, false))]) this.name(context, ...placed);
@@ -192,7 +193,13 @@ class Labels extends Layer {
     if (!shown.nodes.has(name)) return;
     const edges = [...scene.edges.values()].filter(([source, target, kind]) =>
       source === name && shown.nodes.has(target) && this.view.isKindShown(kind));
-    for (const edge of edges) this.paintLines(context, [edge], `${this.view.drawing.localColor(edge[2])}99`, 1.5);
+    const { drawing, looks } = this.view, drawn = edges.filter((edge) => !drawing.isLocal(edge[2]));
+    const peers = new Set(drawn.map((edge) => edge[1]));
+    for (const edge of edges) if (!peers.has(edge[1])) this.paintLines(context, [edge], `${drawing.localColor(edge[2])}99`, 1.5);
+    // A link that is drawn anyway is stressed in its own color, unless a partition has cut it.
+    for (const peer of peers) {
+      if (!isCut(this.view.sides, name, peer)) this.paintLines(context, [[name, peer]], looks.kindColor(this.view.kindOf(pairKey(name, peer))), 2.5);
+    }
     this.paintLines(context, edges.filter((edge) => scene.isPoisoned(edge)), this.looks.colors.attacker, 2.5);
   }
 

@@ -138,6 +138,7 @@ class Player {
   play(message, isNews) {
     const { hops, speed, has_speed, title, step, key, key_at, cost, pictures, sentence, figure, route, operation, is_action, is_attack, notes = [], is_complete = true } = message;
     this.setMomentStep(null);
+    if (this.hops.length && !hops.length && !cost) this.view.drawing.clearTrails();
     this.message = message;
     this.since = changesSince(message, this.view.frozen ?? this.view.film.latest);
     const { view } = this, isNew = !operation || operation !== this.operation;

@@ -34,6 +34,7 @@ class View {
     this.pointed = [];
     this.sides = new Map();
     this.hubs = new Set();
+    this.lastDead = {}; // for hasChanged
     this.root = make(port.isPage ? "main" : "section", { className: "p2pkit", "aria-label": "Live view" });
     this.stopSharingKeys = shareKeys(this.root, () => this.presentation.isOn);
     this.joined = new Map(); // name -> when; the latest nodes to join
@@ -444,7 +445,7 @@ class View {
     this.placeIslands();
     this.drawing.update();
     this.updateHubs();
-    this.hasCutLinks = false;
+    this.hasCutLinks = this.hasOneWayLinks = false;
     for (const node of this.scene.nodes.values()) this.looks.shape(node); // all roles, before any is drawn
     this.looks.measure(this.scene, this.settings);
     this.looks.rank(this.scene);
@@ -462,6 +463,7 @@ class View {
     const { roles } = this.looks;
     const nodes = new Map([...this.changed.nodes].map((name) => [name, this.nodeItem(name)]));
     if (roles !== this.looks.roles) return this.drawAll(); // a new role may take another's shape
+    if (this.marksOneWay && hasChanged(this.lastDead, this.scene.names("dead"))) return this.drawAll(); // see isOneWay
     const edges = new Map([...this.changed.pairs].map((key) => [key, this.edgeItem(key)]));
     this.stage.show(nodes, edges);
   }
@@ -483,7 +485,18 @@ class View {
     this.hasCutLinks ||= isSevered;
     const isPoisoned = !isSevered && !isFaint && (this.scene.isAttacker(from) || this.scene.isAttacker(to)) &&
       [...this.scene.pairs.get(key)].some((one) => this.scene.isPoisoned(this.scene.edges.get(one)));
-    return { id: key, from, to, smooth: this.drawing.edgeCurve(from, to), ...(isPoisoned ? this.looks.poisonedEdge() : isFaint ? this.looks.faintEdge(this.scene, isSevered) : this.looks.edge(this.scene, kind, isSevered)) };
+    const isOneWay = !isFaint && !isSevered && this.isOneWay(from, to), isForward = isOneWay && this.scene.hasEdge(from, to);
+    const arrows = { to: { enabled: isForward }, from: { enabled: isOneWay && !isForward } };
+    this.hasOneWayLinks ||= isOneWay;
+    return { id: key, from, to, arrows, smooth: this.drawing.edgeCurve(from, to), ...(isPoisoned ? this.looks.poisonedEdge() : isFaint ? this.looks.faintEdge(this.scene, isSevered) : this.looks.edge(this.scene, kind, isSevered)) };
+  }
+
+  get marksOneWay() { return !this.guide && isSparse(this.scene.pairs.size, this.scene.nodes.size); }
+
+  // Whether only one of two running nodes has the other as a neighbor.
+  isOneWay(a, b) {
+    const { scene } = this, isUp = (name) => ["alive", "paused"].includes(scene.nodes.get(name).state);
+    return this.marksOneWay && isUp(a) && isUp(b) && scene.hasEdge(a, b) !== scene.hasEdge(b, a);
   }
 
   // Whether a pair of only dense kinds is in the background. In a row, those would be a gray band.

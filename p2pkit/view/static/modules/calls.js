@@ -39,8 +39,8 @@ function some(names) {
 }
 
 // How a scene differs from the cluster at the start of a call, as `changes_since` in model/route.py says it.
-export function changesSince({ began_s, alive, hops }, { nodes, notes }) {
-  if (!alive || !hops.length) return "";
+export function changesSince({ began_s, alive }, { nodes, notes }) {
+  if (!alive) return "";
   const wereAlive = new Set(alive);
   const down = alive.filter((name) => nodes.get(name)?.state === "dead");
   const joined = [...nodes.values()]
@@ -51,7 +51,7 @@ export function changesSince({ began_s, alive, hops }, { nodes, notes }) {
     down.length && `${some(down)} went down`,
     joined.length && `${some(joined)} joined`,
     faults.some(({ at_s, until_s }) => at_s > began_s && until_s === null) && "links were cut or slowed",
-    faults.some(({ at_s, until_s }) => at_s <= began_s && began_s < until_s) && "links were restored",
+    faults.some(({ until_s }) => began_s < until_s) && "links were restored",
   ].filter(Boolean);
   return changes.length ? `Since this call, ${changes.join(", and ")}.` : "";
 }

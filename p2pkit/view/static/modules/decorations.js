@@ -227,10 +227,11 @@ export function trailCurve({ layer, px, drawing }, from, to, gap = 0) {
 
 // The trails among `marked` stand out from the others.
 export function paintTrails(tools, marked = []) {
-  const { context, inks, px, drawing } = tools, labels = [], texts = marked.map(String);
+  const { context, px, drawing } = tools, labels = [], texts = marked.map(String);
+  const { route } = drawing.view.player; // they are no part of it, so they recede
   for (const trail of drawing.trails) {
     const [names, label, name, isDashed, width = 1] = trail, isMarked = texts.includes(String(trail));
-    const color = drawing.color(name) ?? inks.ink;
+    const color = drawing.trailColor(name);
     const tip = px * Math.max(1, 0.42 * width), gap = 0.75 * (tip - px); // a wide line ends at the base of its tip
     let last;
     Object.assign(context, { strokeStyle: color, fillStyle: color, lineWidth: 0.24 * px * width });
@@ -240,13 +241,15 @@ export function paintTrails(tools, marked = []) {
       if (!arrow) continue;
       last = arrow;
       if (isMarked) paintBand(context, last.path, 0.75 * px);
-      context.globalAlpha = marked.length && !isMarked ? FADED : 1;
+      context.globalAlpha = route || (marked.length && !isMarked) ? FADED : 1;
       context.stroke(last.path);
       const { end: [x, y], angle } = last, ahead = 0.7 * gap;
       arrowTip(context, [x + ahead * Math.cos(angle), y + ahead * Math.sin(angle)], angle, tip);
     }
     const isRepeated = !drawing.isLarge && labels.filter(([text]) => text === label).length >= MAX_EQUAL_LABELS;
-    if (label && last && !isRepeated) labels.push([label, LABEL_SHARES.map(last.at), color]);
+    if (label && last && !isRepeated && color === (drawing.color(name) ?? color)) {
+      labels.push([label, LABEL_SHARES.map(last.at), color]);
+    }
   }
   context.setLineDash([]);
   context.globalAlpha = 1;
@@ -286,8 +289,8 @@ export function paintNodeParts(tools) {
   const badges = drawing.living.map(([name]) => drawing.badgeOf(name));
   // The legend explains a color once for all the nodes that have it.
   const isInLegend = (badge) =>
-    !drawing.isLarge && Object.hasOwn(drawing.shown.legend.colors, badge) &&
-    badges.filter((other) => other === badge).length > MAX_EQUAL_LABELS;
+    Object.hasOwn(drawing.shown.legend.colors, badge) &&
+    badges.filter((other) => other === badge).length > (drawing.isLarge ? 1 : MAX_EQUAL_LABELS);
   for (const [name, { cells = [], rings = [] }] of drawing.living) {
     const at = layer.at(name), body = layer.stage.network.body.nodes[name];
     if (!at || !body) continue;

@@ -16,10 +16,14 @@ const MAX_LETTERS = 9; // of a line inside a large node
 const LEGIBLE_PX = [12, 17, 22]; // the radius from which a node holds one line, two and three
 const MAX_SMALL_BADGE = 3; // letters that a node holds in place of its name
 const MAX_BADGES_BESIDE = 32; // more would bury the nodes and their names
+const ROUTE_HUES = ["green", "red", "yellow"];
+const SPARE_HUES = ["pink", "cyan", "orange", "blue", "purple"];
 const PALE = { light: "#dfe3ea", dark: "#39424f" }; // a large gray node differs from the others in lightness too
 
 // The parts of a look that no single operation decides.
 const lasting = ({ at, position, group, ranges, sees }) => ({ at, position, group, ranges, sees });
+
+const trailTexts = (looks) => new Set([...looks.values()].flatMap((look) => look.trails ?? []).map(String));
 
 export class Drawing {
   constructor(view) {
@@ -30,6 +34,7 @@ export class Drawing {
     this.maxRadius = Infinity;
     this.radius = 16;
     this.complete = [];
+    this.cleared = new Set(); // the trails of a call that the reader has cleared, as text
   }
 
   // Follows the scene and the selection; call it before drawing.
@@ -68,6 +73,7 @@ export class Drawing {
     this.looks = picture ? this.looksIn(picture) : scene.looks;
     this.chart = this.shown.legend.chart;
     this.living = [...this.looks].filter(([name]) => (scene.nodes.get(name)?.state ?? "dead") !== "dead");
+    if (this.cleared.size) this.cleared = this.cleared.intersection(trailTexts(scene.looks));
     if (isNewFilm || isPlaced || scene.looks.size !== this.lookCount) this.findAxis();
     this.lookCount = scene.looks.size;
     if (this.living.some(([, look]) => look.badge)) this.radius = 21;
@@ -164,7 +170,22 @@ export class Drawing {
   }
 
   get trails() {
-    return this.living.flatMap(([, look]) => look.trails ?? []);
+    const trails = this.living.flatMap(([, look]) => look.trails ?? []);
+    return this.cleared.size && this.view.isPresent ? trails.filter((x) => !this.cleared.has(String(x))) : trails;
+  }
+
+  // The nodes go on reporting the latest operation after its route is cleared.
+  clearTrails() {
+    const { scene, isPresent, guide } = this.view;
+    if (isPresent && !guide && scene.legend.is_of_operation) this.cleared = trailTexts(scene.looks);
+  }
+
+  // Beside a route, no trail has a color that the route's arrows may have.
+  trailColor(category) {
+    const { player, looks } = this.view, { colors, hues } = this.shown.legend, color = this.color(category);
+    if (!player.route || !ROUTE_HUES.some((hue) => hues[hue] === color)) return color ?? looks.inks.ink;
+    const spare = SPARE_HUES.map((hue) => hues[hue]).filter((hue) => !Object.values(colors).includes(hue));
+    return spare[ROUTE_HUES.findIndex((hue) => hues[hue] === color) % spare.length] ?? looks.inks.ink;
   }
 
   // What a viewer sees in a node is also written on it, unless it is what the viewer sees in itself.
@@ -389,7 +410,8 @@ export class Drawing {
     const isDrawn = (name) =>
       mark(name) === "line" ? this.hasTrails : mark(name) !== "dot" || isFill(name) || !looks.hasRouteFills;
     const rows = Object.entries(colors).filter(([name]) => isDrawn(name)).slice(0, MAX_LEGEND_ROWS)
-      .map(([name, color]) => [mark(name), mark(name) === "dot" ? this.fillOf(name) ?? color : color, name]);
+      .map(([name, color]) => [mark(name), mark(name) === "dot" ? this.fillOf(name) ?? color : color, name])
+      .map(([shape, color, name]) => [shape, shape === "line" ? this.trailColor(name) : color, name]);
     if (this.axis?.isRow && this.viewer?.ranges) {
       rows.push(["dot", this.color(this.viewer.ranges[0]?.[3] ?? "blue"), `known to ${this.viewer.name}`]);
       rows.push(["dot", this.fillOf("gray"), `unknown to ${this.viewer.name}`]);

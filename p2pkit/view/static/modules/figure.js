@@ -102,11 +102,14 @@ export class Figure {
     const { scene, looks, settings, player } = this.view;
     if (!this.svg || !player.route) return;
     const keepsColors = !looks.hasRouteFills;
-    const nodes = this.all(FILLED_NODES);
-    const fills = nodes.map(({ dataset }) => {
+    const fillOf = ({ dataset }) => {
       const node = scene.nodes.get(dataset.node);
       return keepsColors && node ? looks.fill(scene, node, settings) : null;
-    });
+    };
+    const reached = this.all(FILLED_NODES), idle = this.all('[data-look="idle"]');
+    const taken = reached.map(fillOf), nodes = [...reached, ...idle];
+    // A node that was not reached stays pale, rather than look like one that was.
+    const fills = [...taken, ...idle.map(fillOf).map((fill) => taken.includes(fill) ? null : fill)];
     const rings = Object.keys(player.route.spare_colors).map((usual) => [usual, looks.endColor(usual)]);
     if (!hasChanged(this.svg, [fills, rings])) return;
     nodes.forEach((node, i) => {
@@ -114,7 +117,7 @@ export class Figure {
       const usual = ring?.dataset.stroke ?? ring?.getAttribute("stroke");
       recolor(ring, "stroke", new Map(rings).get(usual));
       recolor(node.querySelector("circle:last-of-type"), "fill", fills[i]);
-      recolor(node.querySelector("circle + text"), "fill", fills[i] && inkOn(fills[i]));
+      recolor(node.querySelector(`circle + text[text-anchor="middle"]`), "fill", fills[i] && inkOn(fills[i]));
     });
   }
 

@@ -68,8 +68,10 @@ export function paintLargeKey({ context, layer, inks, px, point, unit, drawing }
   if (!label) return;
   const box = pillSize(context, label, px), wanted = end[0] + (axis.isRow ? 0 : 0.35 * spots[0][0] * box[0]);
   const inside = Math.max(box[0] / 2 + 1, Math.min(wanted, 2 * layer.half.x - box[0] / 2 - 1));
-  const middle = inside === wanted ? [wanted, end[1]] : layer.room.findNear([[inside, end[1]]], box);
-  polygon(context, [[x, y], inside === wanted ? end : middle]);
+  const level = Math.max(box[1] / 2 + 1, Math.min(end[1], 2 * layer.half.y - box[1] / 2 - 1));
+  const fits = inside === wanted && level === end[1];
+  const middle = fits ? [wanted, level] : layer.room.findNear([[inside, level]], box);
+  polygon(context, [[x, y], fits ? end : middle]);
   context.stroke();
   pill(context, label, middle, color, inks, px);
 }
