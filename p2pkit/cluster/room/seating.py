@@ -382,7 +382,8 @@ def _start_thread(work: Callable[[], None]) -> None:
 
 def _list_latest(nodes: list[NodeRecord]) -> str:
     """Name the nodes that are down or away, and then the latest to join."""
-    ranked = sorted(nodes[::-1], key=lambda node: node.state == "alive")
+    latest_first = nodes[::-1]
+    ranked = sorted(latest_first, key=lambda node: node.state == "alive")
     text = ", ".join(map(_marked_name, ranked[:MAX_LISTED])) or "none yet"
     if others := ranked[MAX_LISTED:]:
         text += f" and {len(others)} more"
