@@ -28,6 +28,7 @@ from p2pkit.harness.exhaustive.graph import BreadthFirst
 from p2pkit.harness.exhaustive.node import Input, ModelNode, NodeSpec
 from p2pkit.harness.exhaustive.randomness import ModelRandom
 from p2pkit.harness.exhaustive.table import NodeState, NodeTable
+from p2pkit.introspection.own_settings import OwnSettings
 from p2pkit.observe.ring import cycles_of
 
 MODEL_SETTINGS = {
@@ -326,7 +327,8 @@ class NodeMachine:
     ) -> None:
         self._codec = protocol.codec
         self._indices = indices
-        spec = NodeSpec(protocol, config, me, indices, 0, shares_timers=True)
+        settings = OwnSettings(protocol, config, len(indices))
+        spec = NodeSpec(protocol, settings, me, indices, 0, shares_timers=True)
         self._table = NodeTable(partial(_RingNode, spec))
         self._states = [self._table.first]
         self._numbers = dict[NodeState, int]()
