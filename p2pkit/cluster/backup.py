@@ -187,6 +187,21 @@ def read_backup(folder: Path, protocol: type) -> list[SavedState]:
     return disks
 
 
+def read_state_folder(folder: Path, protocol: type) -> list[SavedState]:
+    """Like `read_backup`, for the folder of a node that starts; a new one is empty."""
+    if (folder / MANIFEST).exists():
+        return read_backup(folder, protocol)
+    database = folder / DATABASE
+    if database.is_file() and database.stat().st_size:  # a start would empty it
+        reason = (
+            f"{folder} has {DATABASE}, but no {MANIFEST}: copy that from any folder in "
+            "which this node ran with the same --listen, even a new one; or to start "
+            f"without the data, delete {DATABASE}"
+        )
+        raise BackupError(reason)
+    return []
+
+
 def _read_database(path: Path) -> bytes:
     from p2pkit.cluster import node_database  # Pyodide may lack sqlite3
 

@@ -12,7 +12,7 @@ from typing import Any
 from msgspec import msgpack
 
 from p2pkit.cli.node import NAME, NodePlan, Service
-from p2pkit.cluster.backup import MANIFEST, NodeFolder, read_backup
+from p2pkit.cluster.backup import NodeFolder, read_state_folder
 from p2pkit.cluster.node_database import OUTLINE, RowName
 from p2pkit.core import Address, LocalProtocolError, format_address
 from p2pkit.net import NetNode
@@ -108,7 +108,7 @@ def prepare(plan: NodePlan, *, state: Path | None = None) -> Service:
     if state is None:
         return lambda _: nullcontext({})
     kind = plan.protocol_class
-    disks = read_backup(state, kind) if (state / MANIFEST).exists() else []
+    disks = read_state_folder(state, kind)
     if len(disks) > 1:
         reason = (
             f"{state} is the backup of a cluster: give this node a folder of its own"

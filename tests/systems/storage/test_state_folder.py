@@ -260,6 +260,24 @@ def test_a_folder_that_is_deleted_under_a_node_is_written_again(tmp_path):
     assert list(msgpack.decode(stored(folder, Dynamo))[1]) == [b"before", b"after"]
 
 
+def test_a_database_without_its_manifest_is_refused_and_left_alone(tmp_path):
+    old, new = tmp_path / "old", tmp_path / "new"
+    dynamo_folder(old)
+    [disk] = read_backup(old, Dynamo)
+    (old / "backup.json").unlink()
+
+    async def start(folder):
+        async with serving(Dynamo, folder, disk.address) as (node, _):
+            return set(node.protocol.replica.data)
+
+    with pytest.raises(BackupError, match=r"has state\.sqlite, but no backup\.json"):
+        asyncio.run(start(old))
+
+    assert asyncio.run(start(new)) == set()
+    shutil.copy(new / "backup.json", old)
+    assert asyncio.run(start(old)) == {b"key"}
+
+
 def test_a_cluster_restores_a_folder_and_can_overwrite_it(tmp_path):
     dynamo_folder(tmp_path)
 
