@@ -50,6 +50,9 @@ NO_SUBMISSION = re.compile(r"No submission|Keine Abgabe")
 DRAFT = re.compile(r"(^| - )(Draft|Entwurf)")
 """How it begins if the student has uploaded a file, but has not submitted it."""
 
+UNKNOWN_STATUS = re.compile(r"(?!.*(Submitted|Zur Bewertung|Abgegeben)).+")
+"""A status that does not say, in words that we read, that the work was submitted."""
+
 SECONDS_LATE = re.compile(r" - (?:\d+ \S+ )?(\d+) (?:sec|Sek)")
 """The seconds that the listed time lacks, since Moodle's due dates have none."""
 

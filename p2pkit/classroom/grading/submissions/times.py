@@ -13,7 +13,7 @@ from typing import NamedTuple
 from p2pkit.classroom.grading.settings import Settings
 from p2pkit.classroom.grading.submissions.attempts import Attempt, Sighting
 from p2pkit.classroom.grading.submissions.platforms import parse_time
-from p2pkit.classroom.grading.submissions.register import DRAFT
+from p2pkit.classroom.grading.submissions.register import DRAFT, UNKNOWN_STATUS
 
 MAX_ZONE_OFFSET_S = 14 * 3600
 """How far the date of a zip's entry, which has no zone, may be off."""
@@ -92,8 +92,7 @@ def first_upload(last: Upload, uploads: Sequence[Upload]) -> Upload:
     """Return the upload whose time counts: the file's first after any other file.
 
     An upload that may have been replaced before `last` only widens the interval.
-    A draft's time does not count. A file that no worksheet dates may have been a draft,
-    so it cannot overrule a status that says how late the last upload is.
+    A draft's time does not count.
     """
     held = last
     content = last.attempt.content
@@ -106,7 +105,7 @@ def first_upload(last: Upload, uploads: Sequence[Upload]) -> Upload:
         if held.time and upload.time:
             earliest = min(held.time.earliest, upload.time.earliest)
             latest = held.time.latest
-            may_be_draft = upload.doubt and any(map(str.isdigit, last.status))
+            may_be_draft = _may_be_draft(upload, last)
             doubt = held.doubt if may_be_draft else held.doubt or upload.doubt
             is_earlier = upload.time.latest < latest and not may_be_draft
             if is_earlier and _has_none_between(upload, last, others):
@@ -116,6 +115,12 @@ def first_upload(last: Upload, uploads: Sequence[Upload]) -> Upload:
         elif held.is_late and upload.number and not upload.is_late:
             held = upload
     return held
+
+
+def _may_be_draft(upload: Upload, last: Upload) -> bool:
+    """Return whether an upload lacks a time or a known status, and `last` is late."""
+    is_unknown = upload.doubt or UNKNOWN_STATUS.match(upload.status)
+    return bool(is_unknown) and any(map(str.isdigit, last.status))
 
 
 def _has_none_between(first: Upload, last: Upload, others: Sequence[Upload]) -> bool:

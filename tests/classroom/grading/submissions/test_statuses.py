@@ -92,6 +92,17 @@ def test_a_download_without_a_worksheet_may_hold_a_draft(term):
     assert "enter late_days" in line
 
 
+@pytest.mark.parametrize(
+    ("status", "points"), [("Brouillon (non remis)", None), (SUBMITTED, 90)]
+)
+def test_a_status_in_unknown_words_may_be_a_draft(term, status, points):
+    worksheet(term, 4, ada=(status, 3), ben=(status, 3))
+    term.grade(download(term, 4, ada=90, ben=80))
+    worksheet(term, 9, ada=("Remis - 2 jours en retard", 7), ben=("Remis", 4))
+    term.grade(download(term, 9, ada=90, ben=80))
+    assert term.points() == {"ada": points, "ben": 80}
+
+
 @pytest.mark.parametrize("status", [DRAFT, f"{SUBMITTED} - 40 s en retard"])
 def test_the_next_labs_worksheet_settles_no_status(term, status):
     worksheet(term, 6, ada=(status, 5))
