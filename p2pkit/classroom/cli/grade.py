@@ -135,11 +135,7 @@ def grade(
     by_hand = group.overrides()
     if not explain:
         _lock(settings.out, context)
-    unused = (settings_file or FILE).parent / "overrides.csv"
-    if not settings.overrides and unused.is_file():
-        step = f'add overrides = "{unused.name}" at the top of {settings_file or FILE}'
-        group.notes.append(printable(f"{unused} is not used: {step}"))
-        warn(group.notes[-1])
+    _note_unused_overrides(group, settings_file or FILE)
     collection = group.collection()
     folder = GradesFolder(settings, collection.register, by_hand)
     if explain:
@@ -179,6 +175,14 @@ def _check_arguments(
         warn("--fresh regrades only work in downloads: name them to regrade it")
     if not paths and not _has_grades(out):
         fail(f"{out} holds no grades yet: name the submissions to grade")
+
+
+def _note_unused_overrides(group: Classroom, settings_file: Path) -> None:
+    unused = settings_file.parent / "overrides.csv"
+    if not group.settings.overrides and unused.is_file():
+        step = f'add overrides = "{unused.name}" at the top of {settings_file}'
+        group.notes.append(printable(f"{unused} is not used: {step}"))
+        warn(group.notes[-1])
 
 
 def _has_grades(out: Path) -> bool:

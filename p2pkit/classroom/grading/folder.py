@@ -238,8 +238,9 @@ class GradesFolder:
             is_stray=bool(counts and not upload),
             due_doubt=self._due_doubt(history.team or [student], slug),
         )
-        if not (counts and upload):
-            return entry
+        return self._with_time(entry, counts, upload) if counts and upload else entry
+
+    def _with_time(self, entry: Entry, counts: Attempt, upload: Upload) -> Entry:
         is_late = upload.is_late and not self._was_saved_in_time(entry, upload)
         label = counts.label._replace(is_late=is_late)
         is_exact = upload.time and not upload.doubt

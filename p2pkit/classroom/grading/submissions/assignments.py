@@ -55,10 +55,7 @@ class Assignments:
             attempt.id: {sighting.download for sighting in attempt.sightings}
             for attempt in attempts
         }
-        self._worked: dict[str, set[str]] = defaultdict(set)  # labs, by download
-        for attempt in (attempt for attempt in attempts if not attempt.is_untouched):
-            for sighting in attempt.sightings:
-                self._worked[sighting.download].add(attempt.lab)
+        self._worked = _labs_with_work(attempts)
         uploads = {id_: self._uploads(id_) for id_ in self._files}
         stated = {id_: self._stated_labs(id_) for id_ in self._files}
         self._labs: dict[str, set[str]] = {}  # by download; empty if it is not evident
@@ -238,6 +235,16 @@ def _are_unrelated(*downloads: list[tuple[Attempt, Sighting]]) -> bool:
     if first.platform == "blackboard":
         return {*titles(first)}.isdisjoint(titles(second))
     return bool(_submitters(earlier) - _submitters(later))
+
+
+def _labs_with_work(attempts: Sequence[Attempt]) -> dict[str, set[str]]:
+    """Return, by download, the labs of which it has more than the blank handout."""
+    labs = defaultdict(set)
+    for attempt in attempts:
+        if not attempt.is_untouched:
+            for sighting in attempt.sightings:
+                labs[sighting.download].add(attempt.lab)
+    return labs
 
 
 def _submitters(files: list[tuple[Attempt, Sighting]]) -> set[object]:
