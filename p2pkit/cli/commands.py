@@ -128,7 +128,7 @@ def node(
     allow_outside: OutsideFlag = False,
     **registered: Any,
 ) -> None:
-    """Run one node in the foreground, printing each event as JSON.
+    """Run one node in the foreground; print events as JSON.
 
     The first line is "ready", once the node listens. Stop it with SIGINT or SIGTERM.
     """
@@ -169,7 +169,7 @@ def get(
     ] = None,
     allow_outside: OutsideFlag = False,
 ) -> None:
-    """Download files by a link, such as a magnet link or a CID.
+    """Download files by a link, such as a magnet link or CID.
 
     Existing data is verified and kept, so the same command resumes a download.
     """
@@ -213,7 +213,7 @@ def call(
     settings: Settings = None,
     allow_outside: OutsideFlag = False,
 ) -> None:
-    """Join an overlay, call one method, and print the result as JSON."""
+    """Join an overlay, call a method, and print its result."""
     from p2pkit.cli.node import NodePlan, run_call
 
     plan = NodePlan.of(protocol, listen, bootstrap, settings, k, allow_outside)
@@ -258,7 +258,7 @@ def capture(
         bool, Option("--overwrite", help="Replace an existing output file.")
     ] = False,
 ) -> None:
-    """Capture the packets of a new cluster or a running program.
+    """Capture packets of a new cluster or a running program.
 
     Writes pcapng. Prints the capture method, how many packets the kernel saw and
     dropped, and how many the nodes sent and received.
@@ -295,7 +295,7 @@ def capture(
 def doctor(
     as_json: Annotated[bool, Option("--json", help="Print one line of JSON.")] = False,
 ) -> None:
-    """Check which features work here, and how to enable the others."""
+    """Check which features work, and how to enable the rest."""
     from p2pkit.cli.doctor import run_doctor
 
     run_doctor(as_json=as_json)

@@ -23,7 +23,7 @@ ask = commit.__wrapped__  # without the cache
 def sources(tmp_path):
     """The files that `commit` reads, in a folder that is no repository yet."""
     folder = tmp_path / "sources"
-    (folder / "p2pkit").mkdir(parents=True)
+    (folder / "p2pkit/runtime").mkdir(parents=True)
     for name in ("pyproject.toml", ".gitattributes", "p2pkit/runtime/origin.py"):
         shutil.copy(tree.ROOT / name, folder / name)
     (folder / "p2pkit/_commit.txt").write_text("$Format:%H$\n")

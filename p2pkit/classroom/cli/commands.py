@@ -78,7 +78,7 @@ def bench(
         ),
     ] = None,
 ) -> None:
-    """Reproduce a published experiment and compare the results.
+    """Reproduce a published experiment and compare results.
 
     Each value has a 95 % confidence interval, which must meet its acceptance criterion.
     """
@@ -91,7 +91,7 @@ def bench(
 
 @guarded
 def setup_libtorrent() -> None:
-    """Download libtorrent, the third-party client of lecture 5 and lab 13.
+    """Download libtorrent, the client of lecture 5 and lab 13.
 
     It goes into ~/.p2pkit/libtorrent, and then works offline. If no Python 3.11 to 3.13
     is installed, uv downloads one for it.

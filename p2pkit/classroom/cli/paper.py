@@ -46,7 +46,7 @@ def paper(
     column: Column = "",
     secret_file: SecretFile = None,
 ) -> None:
-    """Write a test on paper: a sheet for each student, and the key.
+    """Write a test on paper: a sheet per student, and the key.
 
     The problems are runs of the textbook protocols, seeded by the course secret, the
     test's name and the student's id. Both files go to grades/paper/.

@@ -279,7 +279,7 @@ class _RingNode(ModelNode):
         self._advance(0.0)
 
     def on_timeout(self) -> None:
-        self._advance(self.spec.config.timeout_s + 0.01)
+        self._advance(self.spec.settings.config.timeout_s + 0.01)
 
     def on_repair(self) -> None:
         self.on_timeout()  # expires answered requests
@@ -304,7 +304,9 @@ class _RingNode(ModelNode):
 
     def fingerprint(self) -> bytes:
         state = self.protocol, bool(self._timers(is_periodic=True))
-        return _Timeless((self, self.ctx, self.ctx.rng, self.spec.config)).digest(state)
+        return _Timeless(
+            (self, self.ctx, self.ctx.rng, self.spec.settings.config)
+        ).digest(state)
 
     def tables(self) -> NeighborTables:
         if self.crash:

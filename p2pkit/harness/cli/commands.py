@@ -62,7 +62,7 @@ def try_seeds(
         ),
     ] = None,
 ) -> None:
-    """Test a protocol in deterministic simulation, with faults.
+    """Test a protocol in deterministic simulation with faults.
 
     A failing run is shrunk and saved as an HTML report in the current folder. The exit
     status is 0 only if every seed holds, and 1 if one fails or is inconclusive.
