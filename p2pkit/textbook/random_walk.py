@@ -96,15 +96,20 @@ class RandomWalk(Protocol):
     def __init__(self, ctx: Context, config: Settings) -> None:
         super().__init__(ctx, config)
         self.links: set[Address] = set()
+        self.restored: list[Address] = []  # links from before a restart, not yet tried
         self.files: dict[str, bytes] = {}  # the content of each, by name
         self.searches: dict[bytes, Operation[QueryHit]] = {}  # ours, by query id
 
     async def bootstrap(self, contacts: Sequence[Address]) -> None:
         """Join by linking to each of the given nodes that answers."""
-        for peer in contacts:
+        former = self.restored
+        self.restored = []
+        for peer in [*former, *contacts]:
             with suppress(RequestTimeout):
                 await self.ask(peer, Connect())  # a lost reply leaves a one-way link
                 self.links.add(peer)
+                if peer in former:  # new links at every restart would pile up
+                    return
 
     def save(self) -> bytes:
         """Keep the links over a restart, since the neighbors keep their ends."""
@@ -113,6 +118,7 @@ class RandomWalk(Protocol):
     def restore(self, saved: bytes) -> None:
         """Load the links."""
         self.links = {(host, port) for host, port in json.loads(saved)}
+        self.restored = sorted(self.links)
 
     def share(self, name: str, data: bytes = b"") -> None:
         """Offer a file to the searches of other nodes."""

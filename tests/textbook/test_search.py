@@ -43,6 +43,20 @@ def test_links_work_both_ways_after_restarts(design):
     assert [(a, b) for a in links for b in links[a] if a not in links[b]] == []
 
 
+@pytest.mark.parametrize("design", [Flooding, RandomWalk])
+def test_a_restart_adds_links_only_if_no_neighbor_answers(design):
+    with Cluster(design, 16, carrier="virtual", seed=1).wait_ready() as cluster:
+        links = set(cluster[15].inspect()["links"])
+        for _ in range(3):
+            cluster.restart(15)
+        assert set(cluster[15].inspect()["links"]) == links
+
+        names = [x.name for x in cluster if format_address(x.address) in links]
+        cluster.kill(names)
+        cluster.restart(15)
+        assert set(cluster[15].inspect()["links"]) > links
+
+
 @pytest.mark.parametrize(
     ("demo", "action"),
     [("textbook-flooding", "search"), ("textbook-random-walk", "walk")],
