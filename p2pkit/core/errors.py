@@ -19,6 +19,10 @@ class P2PError(Exception):
     def _render_traceback_(self) -> list[str]:
         return render_traceback(self)
 
+    def _page_text(self) -> str:
+        """Return the message for a demo's page, whose reader cannot type Python."""
+        return str(self)
+
 
 class ProtocolError(P2PError):
     """A rule of the protocol was broken."""

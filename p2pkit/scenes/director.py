@@ -408,9 +408,10 @@ class Director:
         began_s = stage.now()
 
         def on_end(text: Any, error: Exception | None) -> None:
-            if error is not None:
-                is_ours = isinstance(error, P2PError)
-                text = error if is_ours else f"{type(error).__name__}: {error}"
+            if isinstance(error, P2PError):
+                text = error._page_text()
+            elif error is not None:
+                text = f"{type(error).__name__}: {error}"
             path = _last_path(stage, node)
             ok = error is None
             text = str(text or "")

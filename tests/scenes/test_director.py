@@ -18,6 +18,7 @@ from p2pkit.core import (
 from p2pkit.core.description import Actor, Description, PanelTable, Peer, Scene, expect
 from p2pkit.scenes.director import director
 from p2pkit.scenes.start import start_scene
+from tests.systems.scene_user import using
 
 
 class Note(Message, frozen=True):
@@ -86,6 +87,18 @@ def test_an_action_at_a_stopped_node_advises_a_control_of_the_page(fault, button
         advice = f"cannot echo: select another node, or press {button} at n01"
         with pytest.raises(P2PError, match=advice):
             director(cluster).act("echo", 1, data="ab")
+
+
+@pytest.mark.parametrize("action", ["lookup", "put"])
+def test_a_failed_action_of_chord_advises_a_control_of_the_page(action):
+    with using("chord") as user:
+        user.pause_workload()
+        user.do("loss", value=1.0)
+
+        text = user.act(action, "n03", ok=False)
+
+    assert "press Heal" in text
+    assert "check.ring" not in text
 
 
 def test_hints_are_shown_only_where_their_scene_runs():

@@ -43,6 +43,12 @@ class NotStored(P2PError):
             "the ring is whole with check.ring(cluster)"
         )
 
+    def _page_text(self) -> str:
+        return (
+            f"no peer stored {short(*self.args)}: its holders do not answer, or are "
+            "full; press Heal, or wait for the ring to stabilize"
+        )
+
 
 class _HoldersSilent(LookupFailed):
     """The nodes that would hold a value timed out, so it may exist."""
@@ -52,6 +58,9 @@ class _HoldersSilent(LookupFailed):
             f"cannot tell whether {short(*self.args)} is stored: its holders do not "
             "answer, so they are busy or gone; try later, with fewer calls at once"
         )
+
+    def _page_text(self) -> str:
+        return str(self)
 
 
 class Values:
