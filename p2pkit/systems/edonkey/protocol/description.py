@@ -54,11 +54,22 @@ def search(node: Actor, words: str = "song") -> Script:
 
 
 def download(node: Actor, words: str = "birch") -> Script:
-    """Search, then download the first hit from all of its sources."""
-    hits = yield node.search(words)
-    expect(hits, f"the server lists no file that matches {words!r}")
-    data = yield node.download(hits[0].link)
-    return f"{node} has verified all {len(data):,} bytes of {hits[0].name!r}."
+    """Download a file with these words in its name by its link, from all sources."""
+    others = [peer for peer in node.stage.alive if peer.index not in (0, node.index)]
+    shared = yield [peer.apply(_links_with, words) for peer in others]
+    links = [link for own in shared for link in own]
+    expect(links, f"no other peer shares a file that matches {words!r}")
+    name, link = links[0]
+    data = yield node.download(link)
+    return f"{node} has verified all {len(data):,} bytes of {name!r}."
+
+
+def _links_with(node: Edonkey, words: str) -> list[tuple[str, str]]:
+    return [
+        (file.link.name, str(file.link))
+        for file in node.files.values()
+        if all(word in file.link.name.lower() for word in words.lower().split())
+    ]
 
 
 def set_firewalled(node: Actor, firewalled: bool = True) -> Script:
