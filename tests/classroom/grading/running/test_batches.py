@@ -133,7 +133,8 @@ def test_fork_server_survives_ctrl_c_while_it_starts(tmp_path: Path) -> None:
     (tmp_path / "ctrl_c.py").write_text("import signal; signal.raise_signal(2)")
     (tmp_path / f"{SLUG}_ada.ipynb").write_bytes(bytes_of(stub()))
     script = (
-        "from p2pkit.classroom.grading import batch; from p2pkit.cli.app import app; "
+        "from p2pkit.classroom.grading.running import batch; "
+        "from p2pkit.cli.app import app; "
         "batch.SLOW_TO_LOAD += ('ctrl_c',); app()"
     )
     words = ["grade", "--course", str(COURSE.root), f"{SLUG}_ada.ipynb"]
