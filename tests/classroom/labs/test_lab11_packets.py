@@ -363,4 +363,4 @@ def test_spoofed_queries_get_no_peers_later_or_in_a_flood(
     verdict = LAB["5.1"].examine(LocalSubject(names), LAB.case("5.1", "generic"))
 
     assert verdict.share == share
-    assert ("a spoofed query must get no peers" in verdict.stopped) == (not share)
+    assert ("spoofed queries got peers" in verdict.stopped) == (not share)

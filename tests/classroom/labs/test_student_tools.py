@@ -168,4 +168,5 @@ def test_cost_check_fails_push_gossip_that_reaches_few_nodes() -> None:
     (finding,) = solved("lab1_gossip", wrong)._examine("1.4").findings
 
     assert finding.share == 0
-    assert "spreads far enough" in finding.claim
+    assert finding.expected == "not tested"
+    assert "the rumor reached only" in finding.measured
