@@ -175,7 +175,7 @@ def test_kernel_reads_only_dependencies_outside_pythons_prefix(
 ):
     for folder in (root, "lib", "place"):
         (tmp_path / folder).mkdir()
-    (tmp_path / root / "p2pkit").symlink_to(Path(confine.__file__).parents[2])
+    (tmp_path / root / "p2pkit").symlink_to(Path(confine.__file__).parents[3])
     (tmp_path / name).touch()
     monkeypatch.setenv("PYTHONPATH", str(tmp_path / root))
     monkeypatch.setenv("LD_LIBRARY_PATH", str(tmp_path / "lib"), prepend=os.pathsep)
