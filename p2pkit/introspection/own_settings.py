@@ -9,6 +9,7 @@ the two, as in ``config.strategy is GREEDY``. It is shared like any global.
 """
 
 import copy
+import gc
 import io
 import pickle
 import sys
@@ -61,6 +62,7 @@ class OwnSettings:
         self._protocol = protocol
         self._shared = {} if shared is None else shared
         self._max_copies = sys.maxsize
+        self._copies = 0  # made so far, also for restarts
         self._owners: set[str] = set()  # the names of the nodes that get copies
         self._overflow: OwnSettings | None = None  # for the other nodes
         self._flat: dict[str, Any] = {}
@@ -85,6 +87,9 @@ class OwnSettings:
         return self._overflow.for_node(name)
 
     def _copy(self) -> Any:
+        self._copies += 1
+        if self._copies % self._max_copies == 0:
+            gc.collect()  # reference cycles hold the copies of dead nodes
         own = copy.copy(self.config)
         for name, value in self._flat.items():
             force_setattr(own, name, copy.copy(value))

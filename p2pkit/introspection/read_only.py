@@ -1,6 +1,7 @@
 """Read-only versions of a setting that is too large to copy for each node."""
 
 import copy
+from collections import defaultdict
 from functools import partial
 from typing import Any, NoReturn
 
@@ -37,6 +38,26 @@ class ReadOnlyDict(_ReadOnly, dict[Any, Any]):
     popitem = setdefault = update = _ReadOnly._refuse
 
 
+class ReadOnlyDefaults(ReadOnlyDict, defaultdict[Any, Any]):
+    """A `defaultdict` that nodes share: reading a missing key does not add it."""
+
+    writable: list[Any]  # as for `read_only`
+
+    def __missing__(self, key: Any) -> Any:
+        if self.default_factory is None:
+            raise KeyError(key)
+        return read_only(self.default_factory(), {}, self.writable)
+
+    def copy(self) -> Any:
+        """Return an ordinary `defaultdict`."""
+        return defaultdict(self.default_factory, self)
+
+    __copy__ = copy
+
+    def __reduce_ex__(self, _protocol: Any) -> Any:
+        return self.copy().__reduce__()
+
+
 class ReadOnlyList(_ReadOnly, list[Any]):
     """A list that nodes share."""
 
@@ -69,8 +90,12 @@ def read_only(value: Any, done: dict[int, Any], writable: list[Any]) -> Any:
     if id(value) in done:
         return done[id(value)]
     convert = partial(read_only, done=done, writable=writable)
-    if kind is dict:
-        table = done[id(value)] = ReadOnlyDict(value)
+    if kind in (dict, defaultdict):
+        if kind is dict:
+            table = done[id(value)] = ReadOnlyDict(value)
+        else:
+            table = done[id(value)] = ReadOnlyDefaults(value.default_factory, value)
+            table.writable = writable
         if not SCALARS.issuperset(map(type, value.values())):
             dict.update(table, {key: convert(x) for key, x in value.items()})
     elif kind is list:

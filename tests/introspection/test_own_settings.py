@@ -4,7 +4,8 @@ import copy
 import io
 import pickle
 import threading
-from collections import Counter
+import weakref
+from collections import Counter, defaultdict
 from dataclasses import dataclass
 from datetime import date
 from functools import cached_property, reduce
@@ -135,6 +136,38 @@ def test_a_cluster_grows_beyond_the_copies_that_fit(small_budget):
         ids = [node.extra_id() for node in cluster]
 
     assert [ids.count(x) for x in ids] == [1, 1, 1, 1, 4, 4, 4, 4]
+
+
+def test_the_copies_of_dead_nodes_do_not_pile_up(small_budget):
+    copies = []
+
+    class Tracked(Store):
+        def __init__(self, *args):
+            super().__init__(*args)
+            self.me_again = self  # a cycle, as a timer makes
+            copies.append(weakref.ref(self.config.extra))
+
+    with Cluster(Tracked, 2, carrier="virtual", extra=np.zeros(1250)) as cluster:
+        for _ in range(20):
+            cluster.restart(0)
+
+        assert len(copies) == 22
+        assert sum(copy() is not None for copy in copies) <= 7
+
+
+def test_reading_a_missing_key_of_a_shared_defaultdict_changes_nothing(small_budget):
+    table = defaultdict(list, {key: [key] for key in range(1000)})
+    settings = OwnSettings(Store, Config(extra=table), 3)
+    shared = settings.for_node("a").extra
+
+    assert (shared[1], shared[-1], len(shared)) == ([1], [], 1000)
+    assert settings.take_changes() == []
+    for key in 1, -1:
+        with pytest.raises(TypeError, match="read-only"):
+            shared[key].append(1)
+    for own in copy.deepcopy(shared), pickle.loads(pickle.dumps(shared)), shared.copy():
+        own[-1].append(1)
+        assert own == table | {-1: [1]}
 
 
 def test_closing_names_a_change_by_a_node_beyond_the_copies(small_budget):
