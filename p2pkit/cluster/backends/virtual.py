@@ -155,6 +155,7 @@ class VirtualCarrier:
             task.node_class(),
             task.config,
             plan,
+            at_once=MAX_CONCURRENT,
             sampler_class=ArrivalSampler,
             copy=copied,
             nodes=task.nodes,

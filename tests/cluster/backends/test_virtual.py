@@ -2,11 +2,13 @@
 
 import subprocess
 import sys
+from collections import Counter
 from pathlib import Path
 
 import pytest
 
 from p2pkit import Cluster, check
+from p2pkit.cluster.backends import population
 from p2pkit.core import ClusterError, Delivered
 from p2pkit.faults import Link, Uniform
 from p2pkit.protocols import Gossipsub, Kademlia
@@ -109,3 +111,15 @@ def test_the_future_of_a_call_can_be_printed() -> None:
         assert "state=running" in repr(future)
         cluster.advance(5)
         assert "state=finished" in repr(future)
+
+
+def test_more_nodes_join_at_the_same_time_than_on_a_host() -> None:
+    began_s = []
+
+    class Slow(Kademlia):
+        def bootstrap(self, via):
+            began_s.append(self.ctx.now())
+            return super().bootstrap(via)
+
+    with Cluster(Slow, nodes=100, carrier="virtual", link=Link(latency=0.01)):
+        assert max(Counter(began_s).values()) > population.MAX_CONCURRENT
