@@ -33,6 +33,7 @@ from p2pkit.harness.scenarios.scenario import ProtocolSpec
 from p2pkit.harness.scenarios.student_errors import NeverEnds, NotWritten, StudentError
 from p2pkit.harness.scenarios.student_protocol import Examined, with_face
 from p2pkit.net.node import NetContext
+from p2pkit.proxies import effects, values
 from p2pkit.runtime.debuggers import undebugged_children
 
 TOTAL_MEMORY_BYTES = 1024 * MIB
@@ -612,23 +613,23 @@ class Sandboxed(Examined):
             raise
         return answer.value
 
-    def _apply(self, effect: wire.Effect) -> None:
+    def _apply(self, effect: effects.Effect) -> None:
         """Validate one effect of the node and apply it."""
         match effect:
-            case wire.Sent(to) | wire.Opened(to) if self._is_outside(to):
+            case effects.Sent(to) | effects.Opened(to) if self._is_outside(to):
                 self.sandbox.add_notice("it sends to addresses that are not its peers'")
-            case wire.Sent(to, data):
+            case effects.Sent(to, data):
                 self.ctx.send(to, self._message(data))
-            case wire.TimerSet(number, delay_s):
+            case effects.TimerSet(number, delay_s):
                 self._set_timer(number, delay_s)
-            case wire.TimerCanceled(number):
+            case effects.TimerCanceled(number):
                 if (timer := self._timers.pop(number, None)) is not None:
                     timer.cancel()
-            case wire.Emitted(data):
+            case effects.Emitted(data):
                 self.ctx.emit(self._event(data))
-            case wire.Opened(to) if self.carrier == "stream":
+            case effects.Opened(to) if self.carrier == "stream":
                 self.ctx.connect(to)
-            case wire.Closed(to) if self.carrier == "stream":
+            case effects.Closed(to) if self.carrier == "stream":
                 self.ctx.close(to)
             case _:
                 self._refuse("used an operation that its transport lacks")
@@ -651,8 +652,8 @@ class Sandboxed(Examined):
 
     def _event(self, data: bytes) -> Any:
         try:
-            event = wire.load(data, (*self.spec.messages, *self.spec.events))
-        except wire.NotSerializable:
+            event = values.load(data, (*self.spec.messages, *self.spec.events))
+        except values.NotSerializable:
             event = None
         if type(event) not in self.spec.events:
             self._refuse("emitted an event type that is not in this lab")
@@ -694,8 +695,8 @@ def sandboxed_class(
 def decode_value(data: bytes, known: Sequence[type]) -> Any:
     """Decode a value from the sandbox; raise `StudentError` if it is not plain."""
     try:
-        return wire.load(data, known)
-    except wire.NotSerializable as error:
+        return values.load(data, known)
+    except values.NotSerializable as error:
         reason = f"what came back is no plain value: {error}"
         raise StudentError(reason) from None
 

@@ -16,7 +16,6 @@ from msgspec import Meta
 from p2pkit.proxies.effects import (
     Closed,
     Data,
-    Effect,
     Emitted,
     Name,
     Number,
@@ -26,32 +25,6 @@ from p2pkit.proxies.effects import (
     TimerCanceled,
     TimerSet,
 )
-from p2pkit.proxies.values import (
-    MAX_DEPTH,
-    NotSerializable,
-    dump,
-    encode,
-    load,
-    short_type_name,
-    truncate,
-)
-
-__all__ = [
-    "MAX_DEPTH",
-    "Closed",
-    "Effect",
-    "Emitted",
-    "NotSerializable",
-    "Opened",
-    "Sent",
-    "TimerCanceled",
-    "TimerSet",
-    "dump",
-    "encode",
-    "load",
-    "short_type_name",
-    "truncate",
-]
 
 LENGTH_PREFIX = struct.Struct("<I")
 """The length prefix of each frame, in bytes."""

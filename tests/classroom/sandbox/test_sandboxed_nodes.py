@@ -154,9 +154,10 @@ FORGERIES = {
 @pytest.mark.usefixtures("shared_fork_servers")
 def test_forged_reply_terminates_the_node(why: str) -> None:
     body = (
-        "import gc\nfrom p2pkit.classroom.sandbox import child, wire\n"
+        "import gc\nfrom p2pkit.classroom.sandbox import child\n"
+        "from p2pkit.proxies import effects\n"
         "ctx = next(o for o in gc.get_objects() if isinstance(o, child.ChildContext))\n"
-        f"ctx.effects.append(wire.{FORGERIES[why]})"
+        f"ctx.effects.append(effects.{FORGERIES[why]})"
     )
     with sandbox_of(protocol(body)) as sandbox:
         node = OneNode(SandboxSubject(sandbox).protocol("Node", SPEC), Config())

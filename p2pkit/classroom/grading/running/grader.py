@@ -129,8 +129,7 @@ class Grader:
                 self.tickets(holder),
                 sandbox,
                 structs.replace(left.code, cells=cells),
-                policy.together,
-                policy.allowance,
+                policy,
             )
             wanted = [
                 check for check in self.lab if not self.only or check.id in self.only
@@ -250,8 +249,8 @@ class Examiner:
     """Runs the checks of one submission.
 
     `lab`: the lab. `hidden`: the hidden cases of each check. `tickets`: the student's.
-    `sandbox`: where the submission's cells are loaded. `code`: those cells. `together`:
-    limits of a process that holds all nodes of a visible case. `allowance`: the budget
+    `sandbox`: where the submission's cells are loaded. `code`: those cells. `policy`:
+    has the limits of a process that holds all nodes of a visible case, and the budget
     of each case, which shrinks if earlier ones were slow; see `MAX_TOTAL_S`.
     """
 
@@ -262,16 +261,15 @@ class Examiner:
         tickets: Tickets,
         sandbox: Sandbox,
         code: Code,
-        together: Limits = SHARED_LIMITS,
-        allowance: Allowance | None = None,
+        policy: Policy,
     ) -> None:
         self.lab = lab
         self.hidden = hidden
         self.tickets = tickets
         self.sandbox = sandbox
-        self.allowance = allowance or Allowance()
+        self.allowance = policy.allowance
         self.code = code
-        self.together = together
+        self.together = policy.together
         self.structs = structs_of(lab)
         self._cells = CellChooser(code)
         # By check, the share of its visible case, and that of its weakest

@@ -27,10 +27,11 @@ class Push(Station):
 """
 LEAKS_SECRET = """
 from p2pkit.classroom.sandbox import wire
+from p2pkit.proxies import values
 import os
 def told(*_):
     secret = "abracadabra"
-    frame = wire.encode(wire.Answer(1, [], b"", None, "", 10**15, [secret]))
+    frame = values.encode(wire.Answer(1, [], b"", None, "", 10**15, [secret]))
     os.write(3, wire.LENGTH_PREFIX.pack(len(frame)) + frame)
     raise ValueError(secret)
 class Push(Station):
@@ -46,7 +47,8 @@ print(time.clock_gettime(0), time.ctime(), random.SystemRandom().random())
 FORGED_TRIAL = """
 import os
 from p2pkit.classroom.sandbox import wire
-frame = wire.encode(wire.CellReport({number}, None, "", 0))
+from p2pkit.proxies import values
+frame = values.encode(wire.CellReport({number}, None, "", 0))
 os.write(3, (wire.LENGTH_PREFIX.pack(len(frame)) + frame) * 60)
 os._exit(0)
 """

@@ -57,7 +57,9 @@ def test_partly_correct_class_earns_partial_credit(grader: Grader) -> None:
     with Sandbox([f"{LABS_PACKAGE}.{SLUG}"]) as sandbox:
         sandbox.load(left.code.cells)
         tickets = grader.tickets("ada")
-        examiner = Examiner(grader.lab, grader.hidden, tickets, sandbox, left.code)
+        examiner = Examiner(
+            grader.lab, grader.hidden, tickets, sandbox, left.code, grader.policy
+        )
         result = examiner.check(grader.lab["1.1"])
 
     assert [case.hidden for case in result.cases] == [False, True]
