@@ -144,28 +144,16 @@ def _kademlia_probes(cluster: Cluster) -> list[Probe]:
     wrong = b"12345678"
     tid = b"1234"
 
-    def announce(sender: int) -> m.AnnouncePeer:
-        return m.AnnouncePeer(tid, sender, False, unknown, 1, wrong)
+    def query(kind: type[Any], *arguments: object) -> Callable[[int], Any]:
+        return lambda sender: kind(tid, sender, False, *arguments)
 
     return [
-        ("Ping", near, lambda sender: m.Ping(tid, sender, False)),
-        ("FindNode", near, lambda sender: m.FindNode(tid, sender, False, unknown)),
-        (
-            "GetPeers, none",
-            near,
-            lambda sender: m.GetPeers(tid, sender, False, unknown),
-        ),
-        (
-            "GetPeers, 50",
-            near,
-            lambda sender: m.GetPeers(tid, sender, False, torrents[0]),
-        ),
-        ("Get, none", near, lambda sender: m.Get(tid, sender, False, unknown)),
-        ("Get, 900 bytes", holder, lambda sender: m.Get(tid, sender, False, key)),
-        (
-            "SampleInfohashes",
-            near,
-            lambda sender: m.SampleInfohashes(tid, sender, False, key),
-        ),
-        ("AnnouncePeer", near, announce),
+        ("Ping", near, query(m.Ping)),
+        ("FindNode", near, query(m.FindNode, unknown)),
+        ("GetPeers, none", near, query(m.GetPeers, unknown)),
+        ("GetPeers, 50", near, query(m.GetPeers, torrents[0])),
+        ("Get, none", near, query(m.Get, unknown)),
+        ("Get, 900 bytes", holder, query(m.Get, key)),
+        ("SampleInfohashes", near, query(m.SampleInfohashes, key)),
+        ("AnnouncePeer", near, query(m.AnnouncePeer, unknown, 1, wrong)),
     ]

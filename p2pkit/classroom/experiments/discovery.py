@@ -89,14 +89,14 @@ def by_walk(cluster: Cluster, rng: Any) -> Addresses:
     return list(rng.choice(cluster.alive).sample(10))
 
 
-Method = tuple[str, Callable[[int, int], Cluster], Callable[[Cluster, Any], Addresses]]
-METHODS: tuple[Method, ...] = (
-    ("entrance", ultrapeers, by_bootstrap),
-    ("cache", ultrapeers, by_cache),
-    ("exchange", ultrapeers, by_exchange),
-    ("dht", dht, by_dht),
-    ("walk", cyclon_overlay, by_walk),
-)
+Method = tuple[Callable[[int, int], Cluster], Callable[[Cluster, Any], Addresses]]
+METHODS: dict[str, Method] = {
+    "entrance": (ultrapeers, by_bootstrap),
+    "cache": (ultrapeers, by_cache),
+    "exchange": (ultrapeers, by_exchange),
+    "dht": (dht, by_dht),
+    "walk": (cyclon_overlay, by_walk),
+}
 
 
 def compare(
@@ -110,10 +110,9 @@ def compare(
     `seed`, `after` (the failures), `node`, `is_dead`, and `messages` (the cost of that
     use, divided among its addresses).
     """
-    methods = {way: (build, use) for way, build, use in METHODS}
 
     def measure_run(way: str, seed: int) -> list[dict[str, Any]]:
-        build, use = methods[way]
+        build, use = METHODS[way]
         rows: list[dict[str, Any]] = []
         rng = seeded(seed, "discovery", way)
         with build(nodes, seed) as cluster:
@@ -126,7 +125,7 @@ def compare(
                     rows += [{"after": after, **row} for row in discovered]
         return rows
 
-    return sweep_rows(measure_run, {"way": list(methods)}, seeds)
+    return sweep_rows(measure_run, {"way": METHODS}, seeds)
 
 
 def _run_method(cluster: Cluster, use: Any, rng: Any) -> list[dict[str, Any]]:

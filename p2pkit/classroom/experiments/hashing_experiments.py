@@ -11,7 +11,6 @@ from typing import Any
 
 from p2pkit.core import LocalProtocolError
 from p2pkit.protocols.hashing import (
-    Balance,
     Jump,
     Maglev,
     Modulo,
@@ -20,7 +19,6 @@ from p2pkit.protocols.hashing import (
     Ring,
     balance,
     disruption,
-    loads,
     some_keys,
 )
 
@@ -128,14 +126,3 @@ def moved(
         "removed": fmean(change.moved for change in shrunk),
         "shuffled_removed": fmean(change.shuffled for change in shrunk),
     }
-
-
-def load_balance(
-    way: type[Placement],
-    nodes: int = 10,
-    keys: int = 20_000,
-    seed: int = 7,
-    **settings: Any,
-) -> Balance:
-    """Place `keys` random keys on the nodes; return how evenly they are spread."""
-    return balance(loads(way(names(nodes, seed), **settings), some_keys(keys, seed)))

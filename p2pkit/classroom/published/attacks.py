@@ -23,7 +23,7 @@ from p2pkit.classroom.experiments.attack_experiments import (
     Siege,
     phases,
 )
-from p2pkit.classroom.published import Row, Tolerance, row
+from p2pkit.classroom.published import Row, Tolerance, row, select_variants
 from p2pkit.core import LabError
 from p2pkit.core.driver import seeded
 from p2pkit.protocols.kademlia import Kademlia, detection
@@ -74,9 +74,7 @@ def rows(
     the lifetime of stored copies, defaults to 12 s there and 60 s in virtual time.
     `runs` is the number of networks per row, and `seed` that of the first.
     """
-    if variant not in (None, *VARIANT_NAMES):
-        reason = f"a variant is one of {', '.join(VARIANT_NAMES)}, not {variant!r}"
-        raise LabError(reason)
+    names = select_variants(variant, VARIANT_NAMES, None)
     kept_s = expire_s or (60.0 if carrier == "virtual" else 12.0)
     siege = Siege(
         nodes=nodes,
@@ -98,9 +96,9 @@ def rows(
     ks = [k] if isinstance(k, int) else k
     for name, part in parts.items():
         for bucket_size in ks:
-            if variant in (None, name):
+            if name in names:
                 yield from part(siege, range(seed, seed + runs), bucket_size)
-    if variant in (None, "amplification"):
+    if "amplification" in names:
         yield from _amplification(seed, carrier)
 
 

@@ -17,8 +17,7 @@ from p2pkit.classroom.experiments.search_experiments import (
     REPLICATION,
     TTLS,
 )
-from p2pkit.classroom.published import Row, Tolerance, row
-from p2pkit.core import LabError
+from p2pkit.classroom.published import Row, Tolerance, row, select_variants
 from p2pkit.observe.search import tree_reach
 from p2pkit.sim.content import zipf
 
@@ -105,23 +104,18 @@ def rows(
     LabError
         If there is no such variant, or `runs` is less than 2.
     """
-    if variant not in (None, *VARIANT_NAMES) or (runs is not None and runs < 2):
-        reason = (
-            f"a variant is one of {', '.join(VARIANT_NAMES)}, and runs are at least 2, "
-        )
-        reason += f"not {variant!r} and {runs}"
-        raise LabError(reason)
+    names = select_variants(variant, VARIANT_NAMES, runs)
     ttls = [ttl] if isinstance(ttl, int) else list(ttl)
     shares = list(replication) if isinstance(replication, Iterable) else [replication]
     net = {"nodes": nodes, "degree": degree, "kind": kind or "random"}
-    if variant in (None, "coverage"):
+    if "coverage" in names:
         yield from _coverage(seed, ttls, runs or 16, net)
-    if variant in (None, "tree"):
+    if "tree" in names:
         yield from _tree_rows(seed, round(degree), [hops for hops in ttls if hops <= 7])
-    if variant in (None, "walks"):
+    if "walks" in names:
         late: dict[str, Any] = {} if late_s is None else {"late_s": late_s}
         yield from _walk_rows(seed, shares, runs or 40, net, late)
-    if variant in (None, "strategies"):
+    if "strategies" in names:
         where = net | {"kind": kind or "regular"}
         what = {"files": files, "copies": copies, "exponent": exponent}
         yield from _strategies(seed, runs or 1000, where, what)

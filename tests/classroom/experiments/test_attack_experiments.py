@@ -86,7 +86,7 @@ def test_benchmark_rows_meet_their_targets() -> None:
 
 
 def test_unknown_variant_error_lists_the_variants() -> None:
-    with pytest.raises(LabError, match="a variant is one of siege, switches"):
+    with pytest.raises(LabError, match="; there are siege, switches"):
         list(rows("sieges"))
 
 

@@ -74,7 +74,12 @@ def test_published_coverage_matches_the_graph_model() -> None:
         assert sent == pytest.approx(messages, rel=0.25)
 
 
-@pytest.mark.parametrize(("variant", "runs"), [("square", 20), ("walks", 1)])
-def test_rejects_unknown_variant_and_too_few_runs(variant: str, runs: int) -> None:
-    with pytest.raises(LabError, match="a variant is one of coverage, tree"):
+@pytest.mark.parametrize(
+    ("variant", "runs", "why"),
+    [("square", 20, "there are coverage, tree"), ("walks", 1, "at least 2 runs")],
+)
+def test_rejects_unknown_variant_and_too_few_runs(
+    variant: str, runs: int, why: str
+) -> None:
+    with pytest.raises(LabError, match=why):
         list(search.rows(variant, runs=runs))

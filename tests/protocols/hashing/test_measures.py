@@ -6,7 +6,6 @@ import pytest
 
 from p2pkit.classroom.experiments.hashing_experiments import (
     WAYS,
-    load_balance,
     moved,
     names,
     ring_balance,
@@ -150,7 +149,7 @@ def test_load_varies_no_more_than_with_random_placement(way):
     nodes, keys = 20, 20_000
     random_std = sqrt((nodes - 1) / keys)  # multinomial std / mean
 
-    found = load_balance(way, nodes, keys)
+    found = balance(loads(way(names(nodes, 7)), some_keys(keys, 7)))
 
     # Maglev's and modulo's inherent imbalance, 1 slot in 3,277, is negligible.
     assert found.std < 2 * random_std
