@@ -16,7 +16,8 @@ class Parameters(Settings, frozen=True):
     seed: int
 
 
-def _draw_seed(rng: Rng) -> Parameters:
+def draw_seed(rng: Rng) -> Parameters:
+    """Draw the parameters of one student."""
     return Parameters(rng.randrange(1_000_000))
 
 
@@ -29,7 +30,7 @@ def define_lab(
     package: str,
     title: str,
     *,
-    draw: Callable[[Rng], Settings] = _draw_seed,
+    draw: Callable[[Rng], Settings] = draw_seed,
     closed: tuple[str, ...] = (),
     libraries: tuple[str, ...] = (),
 ) -> None:

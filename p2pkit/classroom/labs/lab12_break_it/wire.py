@@ -11,7 +11,6 @@ from p2pkit.core import (
     Message,
     MsgpackCodec,
     Operation,
-    Rng,
     Settings,
 )
 
@@ -126,14 +125,3 @@ class Store(LabProtocol):
                 if replica not in self.pending[request.number][0]:
                     self.ctx.send(replica, request)
             self.ctx.after(RETRY_S, lambda: self._send(request, retries + 1))
-
-
-class Parameters(Settings, frozen=True, kw_only=True):
-    """The parameters that differ per student."""
-
-    seed: int  # names the systems, and selects the run that the questions are about
-
-
-def draw(rng: Rng) -> Parameters:
-    """Draw the parameters of one student."""
-    return Parameters(seed=rng.randrange(1_000_000))

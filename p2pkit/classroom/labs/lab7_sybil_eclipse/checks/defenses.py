@@ -215,9 +215,7 @@ def contacts_of(
     for number, contact in enumerate(whom):
         asker = askers[contact == askers[0]]
         sent = node.hear(asker.address, Find(number, asker.id, contact.id))
-        named = (
-            packet.message.peers for packet in sent if isinstance(packet.message, Found)
-        )
+        named = (packet.message.peers for packet in sent.only(Found))
         known |= {peer for peers in named for peer in peers if peer == contact}
     return known
 
