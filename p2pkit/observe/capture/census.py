@@ -15,6 +15,7 @@ import msgspec
 
 from p2pkit.core import Address, format_address
 from p2pkit.observe.capture import pcapng
+from p2pkit.observe.capture.synthesis import ACK, FIN, RST, SYN
 
 IPV4 = b"\x08\x00"
 UDP = 17
@@ -26,10 +27,6 @@ MAX_FLOWS = 100_000
 """Maximum flows cached; beyond it their counts are summed and the cache is cleared."""
 
 _TCP = struct.Struct("!4xIIBB")  # after the ports: seq, ack, offset, flags
-_FIN = 0x01
-_SYN = 0x02
-_RST = 0x04
-_ACK = 0x10
 _SEQ_MASK = 0xFFFF_FFFF
 _SEQ_HALF = 1 << 31
 
@@ -46,7 +43,6 @@ class PacketCounts(msgspec.Struct):
     # not count as received.
     stream_sent: dict[str, int] = {}
     stream_received: dict[str, int] = {}
-    others: int = 0  # packets of no node: ICMP, later fragments, other programs
 
 
 class Names(NamedTuple):
@@ -106,13 +102,13 @@ class StreamBytes:
     def add_segment(self, data: bytes) -> None:
         tcp = 14 + (data[14] & 15) * 4
         number, acknowledged, offset, flags = _TCP.unpack_from(data, tcp)
-        if flags & _RST:  # its sequence number is arbitrary
-            if not flags & _ACK and self.reverse is not None:
+        if flags & RST:  # its sequence number is arbitrary
+            if not flags & ACK and self.reverse is not None:
                 self.reverse.count_refused(self.acknowledged)
             return
-        if flags & _ACK:
+        if flags & ACK:
             self.acknowledged = acknowledged
-        if flags & _SYN:
+        if flags & SYN:
             self.next = (number + 1) & _SEQ_MASK
             return
         if self.next is None:
@@ -123,7 +119,7 @@ class StreamBytes:
         if new > 0:
             self.bytes += new
         if new >= 0:  # a FIN consumes one sequence number
-            self.next = (end + (flags & _FIN)) & _SEQ_MASK
+            self.next = (end + (flags & FIN)) & _SEQ_MASK
 
     def count_refused(self, acknowledged: int | None) -> None:
         """Count the bytes beyond the receiver's last acknowledgment as refused.
@@ -199,9 +195,7 @@ class FlowTable:
         census = self._census
         for flow in (*self._flows.values(), self._others):
             census.packets += flow.packets
-            if not (flow.source or flow.target):
-                census.others += flow.packets
-            elif flow.stream is None:
+            if flow.stream is None:
                 _add(census.sent, flow.source, flow.packets)
                 _add(census.received, flow.target, flow.packets)
             else:

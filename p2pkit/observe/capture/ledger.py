@@ -9,6 +9,7 @@ have separate lines. Read first: ``messages.py``.
 
 from collections import Counter
 from collections.abc import Iterable
+from dataclasses import dataclass
 from html import escape
 from typing import TYPE_CHECKING
 
@@ -44,6 +45,7 @@ class Line(msgspec.Struct, frozen=True):
     why: str = ""  # an explanatory remark; usually empty
 
 
+@dataclass(eq=False, repr=False)
 class Ledger:
     """An itemized account of the bytes in a capture.
 
@@ -53,19 +55,11 @@ class Ledger:
     may be a residue; empty if none is expected.
     """
 
-    def __init__(
-        self,
-        lines: Iterable[Line],
-        packets: int,
-        wire_bytes: int,
-        by_type: dict[str, tuple[Tally, Tally]],
-        doubts: str = "",
-    ) -> None:
-        self.lines = [line for line in lines if line.count or line.bytes]
-        self.packets = packets
-        self.wire_bytes = wire_bytes
-        self.by_type = by_type
-        self.doubts = doubts
+    lines: list[Line]
+    packets: int
+    wire_bytes: int
+    by_type: dict[str, tuple[Tally, Tally]]
+    doubts: str = ""
 
     @property
     def said_bytes(self) -> int:
@@ -155,6 +149,7 @@ def ledger(messages: Messages, note: Note | None = None) -> Ledger:
         *books.forged(),
         *books.others(),
     ]
+    lines = [line for line in lines if line.count or line.bytes]
     wire = messages.reading.records.wire
     return Ledger(lines, len(wire), int(wire.sum()), books.by_type, books.caveats())
 
@@ -412,8 +407,7 @@ def _counter_delta(before: Counters | None, after: Counters) -> Counters:
     delta = Counters(dropped=Counter(after.dropped) - Counter(before.dropped))
     for kind, tally in after.sent.items():
         if tally != (old := before.sent.get(kind, Tally())):
-            size = tally.payload_bytes - old.payload_bytes
-            delta.sent[kind] = Tally(tally.messages - old.messages, size)
+            delta.sent[kind] = _subtract(tally, old)
     return delta
 
 

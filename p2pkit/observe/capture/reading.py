@@ -4,7 +4,6 @@ A `Reading` is built in one pass and shared by the table, the messages and the l
 Read first: ``headers.py``, ``wires/wire.py``. Read next: ``streams.py``.
 """
 
-import os
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from functools import cached_property
@@ -22,7 +21,6 @@ from p2pkit.observe.capture.files import (
     chunks,
     ints,
     read_only,
-    read_records,
 )
 from p2pkit.observe.capture.links import NOT_IP, UNKNOWN_LINK
 from p2pkit.observe.capture.wires import Types, Wire, guess, krpc, wire_of
@@ -289,20 +287,6 @@ def _types_of(some: Datagrams, wire: Wire) -> Types:
         kinds.codes[chunk] = kinds.code(TRUNCATED)
         kinds.put(whole + chunk.start, wire.types(payload[whole]))
     return kinds
-
-
-def read(
-    path: str | os.PathLike[str],
-    protocol: type[Any] | str | None = None,
-    names: Mapping[str, str] | None = None,
-    began_ns: int | None = None,
-) -> Reading:
-    """Read a capture file; see `Reading`.
-
-    Raises `CaptureError` if it is not a capture. A damaged file is read up to the
-    damage.
-    """
-    return Reading(read_records(path), protocol, names, began_ns)
 
 
 def _label_segments(headers: h.Headers, kinds: Types) -> None:

@@ -25,7 +25,7 @@ from typing import Any
 
 import msgspec
 
-from p2pkit.core import Address, CaptureError, format_address, parse_address
+from p2pkit.core import Address, CaptureError
 from p2pkit.core.driver import command, signal_name
 from p2pkit.core.errors import close_on_error, os_errors_as
 from p2pkit.observe.capture import pcapng, ring
@@ -84,7 +84,7 @@ class Recording:
             sock.fileno(),
             str(path),
             interface,
-            _by_address_text(nodes),
+            list(nodes.items()),
             blocks,
             block_bytes,
             limit_bytes,
@@ -112,12 +112,7 @@ class Recording:
         """
         self._names = names
         try:
-            self._send(
-                {
-                    "nodes": _by_address_text(names.nodes),
-                    "ends": _by_address_text(names.ends),
-                }
-            )
+            self._send({"nodes": [*names.nodes.items()], "ends": [*names.ends.items()]})
             return msgspec.convert(self._receive(FINISH_TIMEOUT_S), Report)
         except _RecorderDied as gone:
             counts = ring.kernel_counts(self._sock)  # shared with the dead recorder
@@ -192,14 +187,13 @@ class _RecorderDied(CaptureError):
     """The recorder process has exited or stopped responding."""
 
 
-def _by_address_text(names: Mapping[Address, str]) -> dict[str, str]:
-    return {format_address(address): name for address, name in names.items()}
-
-
 # --- the process ---------------------------------------------------------------------
 
 DRAIN_TIMEOUT_S = 1.0
 """Timeout for the last packets; the kernel normally delivers them within 50 ms."""
+
+
+NamedAddresses = list[tuple[Address, str]]  # JSON has only strings as keys
 
 
 class RecorderConfig(msgspec.Struct, frozen=True):
@@ -208,8 +202,8 @@ class RecorderConfig(msgspec.Struct, frozen=True):
     sock: int  # descriptor of a raw packet socket that is not yet bound
     path: str  # the file, which already has its section and interface blocks
     interface: str  # the interface to capture on
-    # Nodes known so far, by ``HOST:PORT``; used if the parent sends no final names
-    nodes: dict[str, str]
+    # Nodes known so far, with their addresses; used if the parent sends no final names
+    nodes: NamedAddresses
     # Size of the ring
     blocks: int
     block_bytes: int
@@ -253,9 +247,8 @@ class Recorder:
         counts = ring.kernel_counts(self._sock)
         self._drain_remaining(counts)
         request = json.loads(line) if line else {"nodes": self._config.nodes}
-        names = Names(
-            **{key: _by_address(by_address) for key, by_address in request.items()}
-        )
+        pairs = msgspec.convert(request, dict[str, NamedAddresses])
+        names = Names(dict(pairs["nodes"]), dict(pairs.get("ends", ())))
         _reply(self._control, msgspec.to_builtins(self._finish(names, counts)))
 
     def _record(self) -> None:
@@ -315,10 +308,6 @@ def _read_line(control: socket.socket) -> bytes:
 def _reply(control: socket.socket, message: dict[str, Any]) -> None:
     with contextlib.suppress(OSError):  # the parent has exited
         control.sendall(json.dumps(message).encode() + b"\n")
-
-
-def _by_address(names: dict[str, str]) -> dict[Address, str]:
-    return {parse_address(address): name for address, name in names.items()}
 
 
 def main() -> None:

@@ -203,14 +203,13 @@ class Reassembler:
     `is_whole`: whether the SYN was captured. `resent_bytes`: retransmitted payload.
     `missing_bytes`: payload that the receiver has but no captured packet carried.
     `truncated_bytes`: payload lost because the capture truncated its packet.
-    `late_segments`: segments that arrived ahead of an earlier one. `stream_bytes`:
-    payload delivered, each byte once.
+    `stream_bytes`: payload delivered, each byte once.
     """
 
     def __init__(self) -> None:
         self.has_syn = False
         self.resent_bytes = self.missing_bytes = self.truncated_bytes = 0
-        self.stream_bytes = self.late_segments = 0
+        self.stream_bytes = 0
         self._last_packet = 0  # the highest packet index delivered so far
         self._next: int | None = None  # the next expected sequence number, unwrapped
         self._waiting: dict[int, tuple[int, bytes, int]] = {}
@@ -233,7 +232,6 @@ class Reassembler:
             self._next = sequence
         start = self._unwrap(sequence)
         if start > self._next:
-            self.late_segments += 1
             self._buffer(start, packet, data, length)
             if len(self._waiting) > MAX_OUT_OF_ORDER:
                 yield from self._skip_gap()

@@ -45,8 +45,7 @@ Note = tuple[int, int, int, bytes]
 class TapReport(msgspec.Struct, frozen=True):
     """The outcome of logging the socket I/O of one host process."""
 
-    noted: int  # notes of datagrams and stream data that were saved
-    unsaved: int  # notes that could not be saved
+    unsaved: int  # notes of datagrams and stream data that could not be saved
     trouble: str  # the error that prevented saving; empty if there was none
 
 
@@ -73,7 +72,7 @@ class HostTap:
         self._flows: dict[tuple[Address, Address], int] = {}
         self._notes: list[Note] = []
         self._encode = msgspec.msgpack.Encoder().encode
-        self._bytes = self._saved = self._unsaved = self._new_flows = 0
+        self._bytes = self._unsaved = self._new_flows = 0
         self._error = ""
 
     def sending(self, source: Address, sendto: SendTo) -> SendTo:
@@ -132,7 +131,7 @@ class HostTap:
     def close(self) -> TapReport:
         """Flush the remaining log entries, and return the tap's report."""
         self.flush()
-        return TapReport(self._saved, self._unsaved, self._error)
+        return TapReport(self._unsaved, self._error)
 
     def flush(self) -> None:
         """Write the buffered log entries, or count them as unsaved after an error."""
@@ -147,8 +146,6 @@ class HostTap:
             self._write(HEAD.pack(len(batch)) + batch)
         if self._error:
             self._unsaved += notes
-        else:
-            self._saved += notes
         self._notes.clear()
         self._new_flows = 0
 

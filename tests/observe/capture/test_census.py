@@ -25,7 +25,7 @@ def test_datagrams_are_counted_by_sender_and_receiver(flows):
 
     found = flows.census()
 
-    assert (found.packets, found.others) == (5, 1)
+    assert found.packets == 5
     assert found.sent == {"n00": 3, "n01": 1}
     assert found.received == {"n01": 3}
 
@@ -61,7 +61,8 @@ def test_options_of_the_ip_header_do_not_hide_the_ports(flows):
 def test_truncated_frame_is_attributed_to_no_node(flows, length):
     flows.label_packet(frame(b"x")[:length])
 
-    assert flows.census().others == 1
+    found = flows.census()
+    assert (found.packets, found.sent, found.received) == (1, {}, {})
 
 
 def segments(*told, begun=False):

@@ -8,7 +8,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from p2pkit.core import CaptureError
-from p2pkit.observe.capture.reading import Reading, read
+from p2pkit.observe.capture.reading import Reading
+from tests.observe.capture.readings import read
 from tests.support import capture_files as files
 
 KRPC = b"d1:ad2:id20:" + bytes(20) + b"e1:q4:ping1:t2:aa1:y1:qe"

@@ -14,8 +14,8 @@ from p2pkit.observe.capture import Balance, Packets
 from p2pkit.observe.capture.ledger import ledger
 from p2pkit.observe.capture.messages import Messages, messages_table
 from p2pkit.observe.capture.packets import Note
-from p2pkit.observe.capture.reading import read
 from p2pkit.protocols.swim.heartbeats import Heartbeat, Heartbeats
+from tests.observe.capture.readings import read
 from tests.support import capture_files as files
 
 A, B = ("127.1.0.1", 6881), ("127.1.0.2", 6881)

@@ -4,7 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from p2pkit.observe.capture.reading import Reading, read
+from p2pkit.observe.capture.reading import Reading
+from tests.observe.capture.readings import read
 from tests.support import capture_files as files
 
 V6 = ("::1", 7000), ("2001:db8::2", 7001)

@@ -8,10 +8,10 @@ from p2pkit.observe.capture import Balance
 from p2pkit.observe.capture.ledger import Ledger, ledger
 from p2pkit.observe.capture.messages import Messages
 from p2pkit.observe.capture.packets import Note
-from p2pkit.observe.capture.reading import read
 from p2pkit.protocols import Kademlia
 from p2pkit.protocols.hyparview.messages import Join, codec_with
 from p2pkit.protocols.kademlia import messages as krpc
+from tests.observe.capture.readings import read
 from tests.support import capture_files as files
 
 A, B, STRANGER = ("127.1.0.1", 6881), ("127.1.0.2", 6881), ("127.9.9.9", 5)

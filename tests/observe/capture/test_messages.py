@@ -6,13 +6,13 @@ from typing import Any
 import pandas as pd
 
 from p2pkit.observe.capture.messages import Messages, messages_table, streams_table
-from p2pkit.observe.capture.reading import read
 from p2pkit.protocols.central_index import messages as napster
 from p2pkit.protocols.central_index.messages import NapsterCodec, NapsterFraming
 from p2pkit.protocols.gnutella import messages as gnutella
 from p2pkit.protocols.gnutella.wire import GnutellaCodec
 from p2pkit.protocols.hyparview.messages import Disconnect, Join, codec_with
 from p2pkit.protocols.plumtree.messages import Gossip
+from tests.observe.capture.readings import read
 from tests.support import capture_files as files
 
 A, B = ("127.1.0.1", 50_000), ("127.1.0.2", 6881)

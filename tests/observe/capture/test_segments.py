@@ -32,7 +32,6 @@ def test_out_of_order_segment_is_buffered_until_the_gap_is_filled() -> None:
 
     assert early == []
     assert found == [OrderedChunk(2, b"the "), OrderedChunk(2, b"quick")]
-    assert one.late_segments == 1
 
 
 def test_retransmissions_are_counted_but_not_delivered() -> None:

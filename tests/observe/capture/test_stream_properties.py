@@ -11,9 +11,9 @@ from hypothesis import strategies as st
 
 from p2pkit.observe.capture.ledger import ledger
 from p2pkit.observe.capture.messages import Messages
-from p2pkit.observe.capture.reading import read
 from p2pkit.protocols.hyparview.messages import Join, Shuffle, codec_with
 from p2pkit.protocols.plumtree.messages import Gossip
+from tests.observe.capture.readings import read
 from tests.support import capture_files as files
 
 A, B = ("127.1.0.1", 50_000), ("127.1.0.2", 6881)

@@ -5,11 +5,12 @@ from pathlib import Path
 import pandas as pd
 import pytest
 
-from p2pkit.observe.capture.reading import read, table
+from p2pkit.observe.capture.reading import table
 from p2pkit.protocols import PROTOCOLS, Gnutella, Kademlia, Swim
 from p2pkit.protocols.gnutella import messages as gnutella
 from p2pkit.protocols.kademlia import messages as krpc
 from p2pkit.protocols.swim import messages as swim
+from tests.observe.capture.readings import read
 from tests.support import capture_files as files
 
 COLUMNS = (

@@ -55,7 +55,7 @@ def test_records_sent_datagrams_with_both_endpoints(path):
     assert [one.data for one in found] == [b"%d" % n for n in range(600)]
     assert {one[:1] + one[2:4] for one in found} == {(SENT, HERE, THERE)}
     assert sorted(one.at_ns for one in found) == [one.at_ns for one in found]
-    assert (report.noted, report.unsaved, report.trouble) == (600, 0, "")
+    assert (report.unsaved, report.trouble) == (0, "")
 
 
 def test_failed_send_is_not_recorded(path):
@@ -65,7 +65,7 @@ def test_failed_send_is_not_recorded(path):
     with pytest.raises(OSError, match=r"unreachable"):
         send(b"x", THERE)
 
-    assert file.close().noted == 0
+    assert file.close().unsaved == 0
     assert records_in(path) == []
 
 
@@ -131,8 +131,7 @@ def test_reports_records_dropped_beyond_the_size_limit(path):
         send(b"x" * 10, THERE)
     report = file.close()
 
-    assert report.noted + report.unsaved == 1000
-    assert len(records_in(path)) == report.noted > 0
+    assert len(records_in(path)) == 1000 - report.unsaved > 0
     assert "limit of 10,000 bytes for each host process" in report.trouble
 
 
@@ -149,8 +148,7 @@ def test_full_disk_does_not_affect_sending(path):
         resource.setrlimit(resource.RLIMIT_FSIZE, (soft, hard))
 
     assert report.trouble == "the tap's file could not be written: File too large"
-    assert report.noted + report.unsaved == 1000
-    assert len(records_in(path)) == report.noted > 0
+    assert len(records_in(path)) == 1000 - report.unsaved > 0
 
 
 def test_stream_gets_tcp_handshake_data_and_teardown(path, out):

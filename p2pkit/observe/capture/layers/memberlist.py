@@ -75,11 +75,10 @@ class Memberlist(StreamLayer):
 class Message(GoMap):
     """Base of messages that are a type byte and a map."""
 
-    number: ClassVar[int]
-
     def mysummary(self) -> str:
         name = (getattr(self, "Node", None) or b"").decode(errors="replace")
-        return f"memberlist {TYPES[self.number]} {name}".strip()
+        number = cast(int, self.fields_desc[0].default)  # the type byte
+        return f"memberlist {TYPES[number]} {name}".strip()
 
     def hashret(self) -> bytes:
         """Return a probe's sequence number, which its ack echoes."""
@@ -105,7 +104,6 @@ class MemberlistPing(Message):
     """A probe; the source fields exist since memberlist 0.2.4."""
 
     name = "memberlist ping"
-    number = 0
     fields_desc = _message(0, Value("SeqNo", 0), Text("Node"), *SOURCE_FIELDS)
 
 
@@ -113,7 +111,6 @@ class MemberlistIndirectPing(Message):
     """A request to probe another member on the sender's behalf."""
 
     name = "memberlist indirectPing"
-    number = 1
     fields_desc = _message(
         1,
         Value("SeqNo", 0),
@@ -129,7 +126,6 @@ class MemberlistAckResp(Message):
     """The acknowledgment of a probe."""
 
     name = "memberlist ackResp"
-    number = 2
     fields_desc = _message(2, Value("SeqNo", 0), Value("Payload"))
 
 
@@ -137,7 +133,6 @@ class MemberlistSuspect(Message):
     """A report that a member is suspected of having failed."""
 
     name = "memberlist suspect"
-    number = 3
     fields_desc = _message(3, Value("Incarnation", 0), Text("Node"), Text("From"))
 
 
@@ -145,7 +140,6 @@ class MemberlistAlive(Message):
     """A report that a member is alive, with its address."""
 
     name = "memberlist alive"
-    number = 4
     fields_desc = _message(
         4,
         Value("Incarnation", 0),
@@ -161,7 +155,6 @@ class MemberlistDead(Message):
     """A report that a member has failed or left."""
 
     name = "memberlist dead"
-    number = 5
     fields_desc = _message(5, Value("Incarnation", 0), Text("Node"), Text("From"))
 
 
@@ -169,7 +162,6 @@ class MemberlistNackResp(Message):
     """A negative acknowledgment: the target of an indirect probe did not respond."""
 
     name = "memberlist nackResp"
-    number = 11
     fields_desc = _message(11, Value("SeqNo", 0))
 
 
@@ -177,7 +169,6 @@ class MemberlistErrResp(Message):
     """The reason why a stream was rejected."""
 
     name = "memberlist err"
-    number = 13
     fields_desc = _message(13, Text("Error"))
 
 
@@ -185,7 +176,6 @@ class MemberlistCompress(Message):
     """An LZW-compressed message; `expanded` decompresses it."""
 
     name = "memberlist compress"
-    number = 9
     fields_desc = _message(9, Value("Algo", 0), Value("Buf"))
 
     def expanded(self) -> Packet:
@@ -331,7 +321,6 @@ class MemberlistPushPull(Message):
     """A member's full membership state; the peer replies with its own."""
 
     name = "memberlist pushPull"
-    number = 6
     fields_desc = [
         *_message(
             6,
