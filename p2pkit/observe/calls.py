@@ -11,6 +11,7 @@ from typing import Any, Literal, NamedTuple
 from zlib import crc32
 
 import msgspec
+from msgspec.structs import replace
 
 from p2pkit.core import Id, LocalProtocolError, Recent
 from p2pkit.observe.values import copied
@@ -62,16 +63,8 @@ class Call(msgspec.Struct, frozen=True):
         return self._with_error(at_s, error, 0)
 
     def _with_outcome(self, at_s: float, outcome: Any, result: Any, seq: int) -> Call:
-        return Call(
-            self.node,
-            self.verb,
-            self.args,
-            self.began_s,
-            at_s,
-            outcome,
-            result,
-            self.began_seq,
-            seq,
+        return replace(
+            self, ended_s=at_s, outcome=outcome, result=result, ended_seq=seq
         )
 
     def _with_error(self, at_s: float, error: BaseException, seq: int) -> Call:
@@ -235,17 +228,7 @@ class History:
         result = answer.result()
         if result is not None and type(result) is not int:  # these need no copy
             result = self._store_value(result)
-        return Call(
-            call.node,
-            call.verb,
-            call.args,
-            call.began_s,
-            at_s,
-            "ok",
-            result,
-            call.began_seq,
-            seq,
-        )
+        return replace(call, ended_s=at_s, outcome="ok", result=result, ended_seq=seq)
 
     def _store_value(self, value: Any) -> Any:
         if type(value) in (int, Id):

@@ -13,7 +13,7 @@ Pure Python, and about a second for 10,000 nodes with 90 contacts each.
 """
 
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 
 from p2pkit.core import Address
 from p2pkit.core.complete_graph import as_others
@@ -29,28 +29,23 @@ MEMBER = "member"
 """Kind of the edges that come from a full membership list."""
 
 
-def missing(snapshot: Snapshot, k: int = 8) -> list[str]:
-    """Return a message for each node that lacks neighbors; empty if converged.
-
-    `k` is the bucket capacity, and applies only to XOR buckets.
-    """
-    return list(gaps(snapshot, k).values())
-
-
 def gaps(snapshot: Snapshot, k: int = 8, id_bits: int = 0) -> dict[str, str]:
     """Return a message on what each live node lacks, by node name.
 
     A caller can ask these nodes to `maintain()` and check again. Dead and paused nodes
-    are neither checked nor expected to be known. If `id_bits` is given, ring positions
-    also need the correct fingers.
+    are neither checked nor expected to be known. `k` is the bucket capacity. If
+    `id_bits` is given, ring positions also need the correct fingers.
     """
     nodes = snapshot.alive
     if len(nodes) < 2:
         return {}
     kinds = edge_kinds(nodes)
-    for kind, rule in GAP_FINDERS.items():
-        if kind in kinds:
-            return rule(nodes, k, id_bits)
+    if BUCKET in kinds:
+        return _bucket_gaps(nodes, k)
+    if MEMBER in kinds:
+        return _member_gaps(nodes)
+    if SUCCESSOR in kinds:
+        return ring_gaps(nodes, k, id_bits)
     return disconnected_nodes(nodes)
 
 
@@ -60,7 +55,7 @@ def edge_kinds(nodes: Sequence[NodeSnapshot]) -> set[str]:
     return {edge.kind for edges in samples for edge in edges}
 
 
-def _bucket_gaps(nodes: Sequence[NodeSnapshot], k: int, _: int) -> dict[str, str]:
+def _bucket_gaps(nodes: Sequence[NodeSnapshot], k: int) -> dict[str, str]:
     ids = sorted({node.id for node in nodes})
     alive = frozenset(ids)
     problems = {}
@@ -97,7 +92,7 @@ def disconnected_nodes(nodes: Sequence[NodeSnapshot]) -> dict[str, str]:
     }
 
 
-def _member_gaps(nodes: Sequence[NodeSnapshot], k: int, _: int) -> dict[str, str]:
+def _member_gaps(nodes: Sequence[NodeSnapshot]) -> dict[str, str]:
     """Return the nodes that do not list every other alive node as a member."""
     addresses = {node.address for node in nodes}
     problems = {}
@@ -126,11 +121,3 @@ def connected_groups(nodes: Sequence[NodeSnapshot]) -> list[list[NodeSnapshot]]:
                 linked[index].append(other)
                 linked[other].append(index)
     return [[nodes[index] for index in sorted(part)] for part in parts(linked)]
-
-
-GAP_FINDERS: dict[str, Callable[[Sequence[NodeSnapshot], int, int], dict[str, str]]] = {
-    BUCKET: _bucket_gaps,
-    MEMBER: _member_gaps,
-    SUCCESSOR: ring_gaps,
-}
-"""The convergence rule for each edge kind; the first kind in the overlay applies."""

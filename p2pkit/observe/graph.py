@@ -5,7 +5,7 @@ from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
 from p2pkit.core import Address, format_address
-from p2pkit.core.libraries import install_line, load
+from p2pkit.core.libraries import install_line
 from p2pkit.observe.meters import ATTACKER
 from p2pkit.observe.snapshot import Snapshot, linked_to_all
 
@@ -14,22 +14,21 @@ if TYPE_CHECKING:
 
     Overlay = nx.DiGraph[str]
 
-__all__ = ["FOREIGN", "install_line", "load", "overlay_graph"]
+__all__ = ["FOREIGN", "install_line", "overlay_graph"]
 
 FOREIGN = "foreign"
 """The state of a known peer outside the cluster, such as a third-party client."""
 
 
-def overlay_graph(snapshot: Snapshot, *, foreign: bool = True) -> "Overlay":
+def overlay_graph(snapshot: Snapshot) -> "Overlay":
     """Return the directed graph of the nodes and their neighbors.
+
+    Peers outside the cluster are named by address, and their state is ``foreign``.
 
     Parameters
     ----------
     snapshot : Snapshot
         The state of the nodes.
-    foreign : bool
-        Whether to include peers outside the cluster; they are named by address, and
-        their state is ``foreign``.
 
     Returns
     -------
@@ -62,11 +61,11 @@ def overlay_graph(snapshot: Snapshot, *, foreign: bool = True) -> "Overlay":
             for edge in node.edges:
                 # By id first: one address may speak for several ids, as in an attack.
                 name = by_id.get(edge.to.id) or by_address.get(edge.to.address)
-                if name is None and foreign:
+                if name is None:
                     name = format_address(edge.to.address)
                     if name not in graph:
                         graph.add_node(name, id=edge.to.id, address=name, state=FOREIGN)
-                if name is not None and name != node.name:
+                if name != node.name:
                     _add_edge(graph, node.name, name, edge.kind)
     return graph
 

@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from math import log
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from p2pkit.core import Address, Finished, Id, P2PError, short
+from p2pkit.core import Finished, Id, P2PError, short
 from p2pkit.core.addresses import id_text
 from p2pkit.core.hops import last_answer
 from p2pkit.core.state import UNREADABLE, state_of
@@ -37,7 +37,6 @@ class RingPosition(NamedTuple):
     """A position on the ring: its node, id, neighbors and stored keys."""
 
     node: str
-    address: Address
     id: int
     successors: tuple[int, ...]
     predecessor: int | None
@@ -407,7 +406,6 @@ def positions_from_details(
             fingers = tuple(position["fingers"])
             place = RingPosition(
                 node.name,
-                node.address,
                 position["id"],
                 after,
                 position["predecessor"],
@@ -542,4 +540,4 @@ def _node_positions(node: NodeSnapshot) -> Iterator[RingPosition]:
         before = max(lower or ids[PREDECESSOR], default=None)
         after = tuple(ids[SUCCESSOR])
         fingers = tuple(ids[FINGER])
-        yield RingPosition(node.name, node.address, own, after, before, fingers)
+        yield RingPosition(node.name, own, after, before, fingers)

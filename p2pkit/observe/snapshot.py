@@ -13,8 +13,6 @@ from p2pkit.core import Address, ClusterError, Counters, Edge, Tally
 from p2pkit.core.complete_graph import Others, as_others, as_tuple
 
 ALIVE = "alive"  # a node that is running
-PAUSED = "paused"  # suspended, with its state intact
-DEAD = "dead"  # terminated
 
 
 class NodeSnapshot(msgspec.Struct, frozen=True, gc=False):

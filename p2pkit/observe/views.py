@@ -140,11 +140,6 @@ def path_length(graph: "Graph", sources: int | None = None) -> float:
     return mean(lengths) if lengths else 0.0
 
 
-def degrees(snapshot: Snapshot, kind: str | None = ACTIVE) -> dict[str, int]:
-    """Return each alive node's in-degree: the number of views that contain it."""
-    return dict(view_graph(snapshot, kind).in_degree)
-
-
 def flood_cost(graph: "Graph") -> int:
     """Return the exact number of messages in one flood: ``2 E - n + 1``.
 

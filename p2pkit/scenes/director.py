@@ -442,14 +442,12 @@ def _last_path(stage: Stage, node: str) -> Record | None:
     Only broadcasts that the node originated count. A search by flooding is both a
     broadcast and a lookup, but the steps of that lookup are only the hits.
     """
+    if not node:
+        return None
     try:
-        own = (
-            [record for record in stage.records() if record.node == node]
-            if node
-            else []
-        )
+        own = [record for record in stage.records() if record.node == node]
     except IncompleteTrace:  # the script's outcome stands without a path
-        own = []
+        return None
     origins = [
         record
         for record in own

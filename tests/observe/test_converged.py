@@ -3,7 +3,7 @@ import random
 import pytest
 
 from p2pkit.core import Contact, Counters, Edge
-from p2pkit.observe import NodeSnapshot, Snapshot, gaps, missing
+from p2pkit.observe import NodeSnapshot, Snapshot, gaps
 from p2pkit.observe.converged import branches
 
 
@@ -48,14 +48,14 @@ def test_branches_partition_the_other_ids_by_distance():
 def test_convergence_check_passes_ideal_tables_and_reports_a_lost_contact():
     ids = [random.Random(2).getrandbits(160) + i for i in range(50)]
     full = overlay(ids, ideal(ids, 4))
-    assert missing(full, k=4) == []
+    assert gaps(full, k=4) == {}
 
     lacking = overlay(
         ids, lambda n: list(ideal(ids, 4)(n))[: -1 if n == ids[7] else None]
     )
 
     assert list(gaps(lacking, k=4)) == ["n07"]
-    assert "n07 knows" in missing(lacking, k=4)[0]
+    assert "n07 knows" in gaps(lacking, k=4)["n07"]
 
 
 def test_dead_nodes_are_neither_required_nor_counted_as_contacts():
@@ -75,7 +75,7 @@ def test_overlay_without_buckets_must_be_connected():
     apart = overlay(ids, table.__getitem__, kind="active")
 
     assert list(gaps(apart)) == ["n03", "n04"]
-    assert missing(overlay([1], lambda n: [])) == []
+    assert gaps(overlay([1], lambda n: [])) == {}
 
 
 @pytest.mark.slow
@@ -83,4 +83,4 @@ def test_checks_ten_thousand_nodes_within_the_test_timeout():
     rng = random.Random(3)
     ids = [rng.getrandbits(160) for _ in range(10_000)]
 
-    assert missing(overlay(ids, ideal(ids, 8)), k=8) == []
+    assert gaps(overlay(ids, ideal(ids, 8)), k=8) == {}

@@ -44,7 +44,6 @@ def test_overlay_graph_has_node_names_node_states_and_edge_kinds():
     assert graph.edges["n00", "n01"]["kinds"] == ("successor", "finger")
     assert graph.nodes["n02"]["state"] == "dead"
     assert graph.nodes["127.0.0.1:9"]["state"] == "foreign"
-    assert "127.0.0.1:9" not in overlay_graph(snapshot, foreign=False)
 
 
 def test_snapshot_totals_sum_node_counters_by_message_type():
