@@ -19,7 +19,7 @@ fix_fingers (fig. 6)              ``fingers: FingerFixer.fix_next``
 check_predecessor (fig. 6)        ``rectify: Rectifier.check_predecessor``
 successor lists                   ``ring: extend``
 leaving                           ``joining: Membership.leave``
-replicas                          ``values: Replication``, ``values: ReplicaSender``
+replicas                          ``values: Replication``
 virtual nodes                     ``member: Chord``
 ================================  ==================================================
 

@@ -45,16 +45,11 @@ class Fingers:
         self.entries[index:upto] = [contact] * (upto - index)
         return upto
 
-    def forget(self, node_id: int) -> bool:
-        """Remove a node from the table; return whether it was present."""
-        indexes = [
-            i
-            for i, finger in enumerate(self.entries)
-            if finger and finger.id == node_id
-        ]
-        for index in indexes:
-            self.entries[index] = None
-        return bool(indexes)
+    def forget(self, node_id: int) -> None:
+        """Remove a node from the table."""
+        for index, finger in enumerate(self.entries):
+            if finger and finger.id == node_id:
+                self.entries[index] = None
 
     def distinct(self) -> list[Contact]:
         """Return the distinct nodes in the table except `own`, closest first."""

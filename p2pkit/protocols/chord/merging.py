@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING
 from p2pkit.core import Address, Contact
 from p2pkit.protocols.chord.lookup import Found, find_successor_via
 from p2pkit.protocols.chord.messages import Notify
-from p2pkit.protocols.rejoining import MAX_LOST, Rejoiner
+from p2pkit.protocols.rejoining import Rejoiner
 
 if TYPE_CHECKING:
     from p2pkit.protocols.chord.member import Chord
@@ -37,7 +37,6 @@ class RingMerger(Rejoiner):
             self._successors,
             is_on=config.rejoin,
             interval_s=config.seek_s,
-            limit=MAX_LOST,
             backs_off=True,
         )
 

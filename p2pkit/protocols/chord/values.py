@@ -304,7 +304,6 @@ class Replication:
         self.position = position
         self.storage = position.storage
         self._jobs: deque[tuple[Job, Operation[None]]] = deque()  # one at a time
-        self.offers = ReplicaSender(position)
         self._busy = False
 
     async def run_round(self) -> None:
@@ -324,7 +323,7 @@ class Replication:
         self, holders: list[Contact], owned: list[int], due: list[int]
     ) -> None:
         for holder in holders:
-            await self.offers.offer(holder, owned)
+            await self.offer(holder, owned)
             await delay(self.position.ctx, 0.0)  # lets other work take its turn
         await self._return(due)
 
@@ -341,7 +340,7 @@ class Replication:
         keys = [key for key in self.storage.items if ring.within(key, start, new.id)]
         self.storage.may_have_moved |= bool(self.storage.items)
         if keys:
-            self._enqueue(partial(self.offers.offer, new, keys))
+            self._enqueue(partial(self.offer, new, keys))
 
     async def hand_over(self, heirs: Sequence[Contact]) -> bool:
         """Transfer all keys to the first heir that takes them; return whether one did.
@@ -349,7 +348,7 @@ class Replication:
         Replicas too: we may hold the last one, or own it without knowing yet.
         """
         for heir in heirs:
-            if await self.offers.offer(heir, list(self.storage.items)):
+            if await self.offer(heir, list(self.storage.items)):
                 return True
         return False
 
@@ -374,7 +373,7 @@ class Replication:
             holders = replica_holders(
                 owner, outcome.followers, position.config.replicas
             )
-            if owner != position.me and await self.offers.offer(owner, batch):
+            if owner != position.me and await self.offer(owner, batch):
                 for key in filter(self._is_stale, batch):
                     if position.me in holders:
                         self.storage.items[key].heard_s = position.ctx.now()
@@ -400,26 +399,7 @@ class Replication:
             await delay(self.position.ctx, 0.0)
         self._busy = False
 
-
-# Offers: keys and versions are sent first, and values only where they are missing.
-
-
-def replica_holders(
-    owner: Contact, followers: Iterable[Contact], replicas: int
-) -> list[Contact]:
-    """Return the replica holders: the owner's next successors, one per address."""
-    by_address = {owner.address: owner}
-    for follower in followers:
-        by_address.setdefault(follower.address, follower)
-    return list(by_address.values())[1:replicas]
-
-
-class ReplicaSender:
-    """Sends the values of one position to peers that lack them."""
-
-    def __init__(self, position: Position) -> None:
-        self.position = position
-        self.storage = position.storage
+    # Offers: keys and versions are sent first, and values only where they are missing.
 
     async def offer(self, to: Contact, keys: Sequence[int]) -> bool:
         """Offer keys to a peer and send the values it lacks; return if it took all."""
@@ -445,3 +425,13 @@ class ReplicaSender:
             return True
         store = partial(m.Store, key=raw, value=item.value, version=item.version)
         return await self.position.request(to, store) is not None
+
+
+def replica_holders(
+    owner: Contact, followers: Iterable[Contact], replicas: int
+) -> list[Contact]:
+    """Return the replica holders: the owner's next successors, one per address."""
+    by_address = {owner.address: owner}
+    for follower in followers:
+        by_address.setdefault(follower.address, follower)
+    return list(by_address.values())[1:replicas]

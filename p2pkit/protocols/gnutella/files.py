@@ -141,12 +141,12 @@ class Downloads:
         download.then(lambda ended: self.ctx.emit(ended.event()))
         if start == stop:
             download.finish(b"")
-        elif (stream := self.pool.stream_to(hit.address)) is not None:
+        elif (stream := self.pool.by_servent.get(hit.address)) is not None:
             self._waiting[stream].append(download)
             if self.pool.mark_busy(stream):
                 self._send_next(stream)
         elif self.streams.dial(hit.address, self, Uploads, PushHandler):
-            self.pool.add(hit.address, hit.address)
+            self.pool.by_servent[hit.address] = hit.address
             self._waiting[hit.address] = [download]
         else:
             self._send_push(download)
@@ -161,7 +161,7 @@ class Downloads:
             download.cancel()
         if asked:
             self.streams.transfer(stream, self)
-            self.pool.add(asked[0].hit.address, stream)
+            self.pool.by_servent[asked[0].hit.address] = stream
             self._waiting[stream] = asked
             self._send_next(stream)
         return bool(asked)
@@ -210,7 +210,7 @@ class Downloads:
         """Send the next request on a stream, or keep it open as idle."""
         if waiting := self._waiting[stream]:
             self._reset_timeout(waiting[0], stream)
-            self.streams.send(stream, waiting[0].request())
+            self.ctx.send_stream(stream, waiting[0].request())
         else:
             self.pool.mark_idle(stream)
 
@@ -258,14 +258,8 @@ class StreamPool:
         self.ctx = ctx
         self.idle_s = idle_s
         self.on_idle = leave
-        self._by_servent: dict[Address, Address] = {}  # streams by listening address
+        self.by_servent: dict[Address, Address] = {}  # streams by listening address
         self._idle: dict[Address, Timer] = {}
-
-    def add(self, servent: Address, stream: Address) -> None:
-        self._by_servent[servent] = stream
-
-    def stream_to(self, servent: Address) -> Address | None:
-        return self._by_servent.get(servent)
 
     def mark_idle(self, stream: Address) -> None:
         self._idle[stream] = self.ctx.after(self.idle_s, lambda: self.on_idle(stream))
@@ -279,7 +273,7 @@ class StreamPool:
 
     def forget(self, stream: Address) -> None:
         self.mark_busy(stream)
-        self._by_servent = {k: x for k, x in self._by_servent.items() if x != stream}
+        self.by_servent = {k: x for k, x in self.by_servent.items() if x != stream}
 
     def stop(self) -> None:
         for stream in list(self._idle):
@@ -326,11 +320,11 @@ class Uploads:
         try:
             request = read_request(text)
         except RemoteProtocolError:
-            self.streams.send(stream, response(400))
+            self.ctx.send_stream(stream, response(400))
             self._close(stream)
             raise
         answered = self._respond(stream, request, text)
-        self.streams.send(stream, answered)
+        self.ctx.send_stream(stream, answered)
         if request.stays and " 503 " not in answered.line:
             self._reset_timeout(stream)
         else:
@@ -415,7 +409,7 @@ class PushHandler:
             index=hit.number,
             address=self.ctx.me.address,
         )
-        self.streams.send(route, push)
+        self.ctx.send_stream(route, push)
         return True
 
     def on_push(self, link: Link, push: messages.Push) -> None:
@@ -430,10 +424,10 @@ class PushHandler:
         if route is None:
             raise RemoteProtocolError("push for an unknown servent")
         if push.ttl > 1:
-            self.streams.send(route, messages.next_hop_copy(push))
+            self.ctx.send_stream(route, messages.next_hop_copy(push))
 
     def on_open(self, stream: Address, ours: bool) -> None:
-        self.streams.send(stream, Http(self._dialing.pop(stream)))
+        self.ctx.send_stream(stream, Http(self._dialing.pop(stream)))
         self.uploads.adopt(stream)
 
     def on_close(self, stream: Address) -> None:

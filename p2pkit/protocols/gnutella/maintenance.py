@@ -368,10 +368,6 @@ class PingHandler:
         self.ctx.send_stream(link.stream, Ping(guid=guid, ttl=ttl))
         return guid
 
-    def measure_rtt(self, link: Link, limit_s: float) -> Operation[float]:
-        """Ping a peer; resolves to the round-trip time in seconds."""
-        return self.ping_any([link], new_guid(self.ctx.rng), limit_s)
-
     def ping_any(
         self, links: list[Link], guid: bytes, limit_s: float
     ) -> Operation[float]:

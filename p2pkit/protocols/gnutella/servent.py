@@ -130,7 +130,8 @@ class Gnutella(Protocol):
         """
         for link in self.links.to(peer):
             if link.is_open:
-                return self.pongs.measure_rtt(link, self.config.handshake_s)
+                guid = m.new_guid(self.ctx.rng)
+                return self.pongs.ping_any([link], guid, self.config.handshake_s)
         reason = f"there is no link to {format_address(peer)}: connect to it first"
         raise LocalProtocolError(reason)
 
@@ -334,7 +335,7 @@ class Crawler:
     def on_open(self, stream: Address, ours: bool) -> None:
         if stream in self._pending:
             headers = ("user-agent", links.AGENT), ("crawler", "0.1")
-            self.streams.send(stream, wire.Greeting(links.CONNECT, headers))
+            self.ctx.send_stream(stream, wire.Greeting(links.CONNECT, headers))
         else:
             self.streams.close(stream)
 

@@ -5,8 +5,8 @@ import pytest
 from p2pkit.core import LocalProtocolError
 from p2pkit.faults import Partition
 from p2pkit.observe import check
-from p2pkit.protocols.chord.merging import MAX_LOST
 from p2pkit.protocols.chord.values import NotStored
+from p2pkit.protocols.rejoining import MAX_LOST
 from tests.protocols.chord.rings import ChordRing
 from tests.support.sizes import large
 

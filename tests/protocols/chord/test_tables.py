@@ -36,8 +36,9 @@ def test_removing_a_node_clears_all_fingers_that_point_to_it():
     fingers = Fingers(RING, contact_for(8))
     fingers.set(0, contact_for(14))
 
-    assert fingers.forget(14)
-    assert not fingers.forget(14)
+    assert 14 in [finger.id for finger in fingers.distinct()]
+    fingers.forget(14)
+    assert 14 not in [finger.id for finger in fingers.distinct()]
     assert fingers.entries == [None] * 6
 
 

@@ -33,7 +33,7 @@ def test_tiny_overlay_is_connected_and_has_no_self_links(n):
 # and no node's in-degree is very low or very high.
 @pytest.mark.slow
 def test_views_are_full_and_in_degrees_are_close_to_the_view_size(overlay):
-    found = views.degrees(overlay.snapshot(), "view").values()
+    found = dict(views.view_graph(overlay.snapshot(), "view").in_degree).values()
 
     assert statistics.mean(found) == pytest.approx(20, rel=0.01)
     assert statistics.pstdev(found) < 20**0.5  # less than if chosen at random
