@@ -13,9 +13,9 @@ import gc
 import io
 import pickle
 import sys
+from collections import deque
 from collections.abc import Callable, Container
 from contextlib import suppress
-from contextvars import ContextVar
 from functools import cache, partial
 from hashlib import sha256
 from types import MappingProxyType
@@ -28,19 +28,15 @@ from p2pkit.introspection.named_values import named_values
 from p2pkit.introspection.read_only import read_only
 from p2pkit.introspection.user_code import is_library_module
 
-SMALL_BYTES = 8_000
-"""Size up to which a setting is copied for any number of nodes."""
+SMALL_BYTES = 64_000
+SMALL_ITEMS = 1_000
+"""Sizes up to which a setting is copied for any number of nodes."""
 
-MAX_COPIED_BYTES = 20_000_000
+MAX_COPIED_BYTES = 32_000_000
 """Maximum size of all copies of a larger setting, for the nodes at the start."""
 
-MAX_GROWN_BYTES = 2 * MAX_COPIED_BYTES
+MAX_GROWN_BYTES = 40_000_000
 """The same with the nodes that are added later. Any further nodes share one."""
-
-CONTAINER_BYTES = 128
-"""Memory that a list, set or dictionary takes beyond its bytes in a pickle."""
-
-_kept = ContextVar[list[Any]]("kept")  # of the snapshot that is being loaded
 
 
 class OwnSettings:
@@ -65,35 +61,33 @@ class OwnSettings:
         self._copies = 0  # made so far, also for restarts
         self._owners: set[str] = set()  # the names of the nodes that get copies
         self._overflow: OwnSettings | None = None  # for the other nodes
-        self._flat: dict[str, Any] = {}
-        self._nested: _Snapshot | None = None
+        self._copied: _Snapshot | None = None
         self._watched: dict[str, Callable[[], _Content]] = {}
         names = getattr(config, "__struct_fields__", ())
         if mutable := [x for x in names if not is_constant(getattr(config, x))]:
             self.config = copy.copy(config)
             self._named = cache(lambda: named_values(protocol, type(config)))
-            self._sort(mutable, max(SMALL_BYTES, MAX_COPIED_BYTES // max(1, nodes)))
+            self._sort(mutable, MAX_COPIED_BYTES // max(1, nodes))
         self._digests = {name: _digest(read) for name, read in self._watched.items()}
 
     def for_node(self, name: str) -> Any:
         """Return the settings of a node that starts or restarts."""
-        if not self._flat and self._nested is None:
+        if self._copied is None:
             return self.config
         if name in self._owners or len(self._owners) < self._max_copies:
             self._owners.add(name)
-            return self._copy()
+            return self._with(self._copied)
         if self._overflow is None:
-            self._overflow = OwnSettings(self._protocol, self._copy(), sys.maxsize)
+            shared = self._with(self._copied)
+            self._overflow = OwnSettings(self._protocol, shared, sys.maxsize)
         return self._overflow.for_node(name)
 
-    def _copy(self) -> Any:
+    def _with(self, copied: _Snapshot) -> Any:
         self._copies += 1
         if self._copies % self._max_copies == 0:
             gc.collect()  # reference cycles hold the copies of dead nodes
         own = copy.copy(self.config)
-        for name, value in self._flat.items():
-            force_setattr(own, name, copy.copy(value))
-        for name, value in self._nested.load().items() if self._nested else ():
+        for name, value in copied.load().items():
             force_setattr(own, name, value)
         return own
 
@@ -105,34 +99,31 @@ class OwnSettings:
         return changed + (self._overflow.take_changes() if self._overflow else [])
 
     def _sort(self, names: list[str], max_bytes: int) -> None:
-        nested = {}  # pickled together: an object in two settings stays one object
+        copied = {}  # pickled together: an object in two settings stays one object
         for name in names:
             value = getattr(self.config, name)
             if id(value) in self._shared:
                 force_setattr(self.config, name, self._shared[id(value)])
                 continue
             try:
-                flat_bytes = _flat_bytes(value)
-                snapshot = None if flat_bytes else _Snapshot(value, self._named)
-                initial = snapshot.load() if snapshot else copy.copy(value)
+                snapshot = _Snapshot(value, self._named)
+                initial = snapshot.load()
             except Exception:  # noqa: BLE001  # Python cannot copy it, so nodes share it
                 self._watched[name] = partial(_Content, value, is_copy=False)
                 continue
-            size = snapshot.size if snapshot else flat_bytes
-            if size > max_bytes:
+            if snapshot.size <= SMALL_BYTES and snapshot.items <= SMALL_ITEMS:
+                copied[name] = value
+            elif snapshot.size <= max_bytes:
+                copied[name] = value
+                fitting = MAX_GROWN_BYTES // snapshot.size
+                self._max_copies = min(self._max_copies, fitting)
+            else:
                 writable: list[Any] = []
                 self._shared[id(value)] = read_only(initial, {}, writable)
                 force_setattr(self.config, name, self._shared[id(value)])
                 self._watched[name] = partial(_Content, writable, is_copy=True)
-                continue
-            if size > SMALL_BYTES:
-                self._max_copies = min(self._max_copies, MAX_GROWN_BYTES // size)
-            if snapshot:
-                nested[name] = value
-            else:
-                self._flat[name] = initial
-        if nested:
-            self._nested = _Snapshot(nested, self._named)
+        if copied:
+            self._copied = _Snapshot(copied, self._named)
 
 
 class DriverSettings:
@@ -197,46 +188,66 @@ def _is_data(value: Any) -> bool:
     return not (kind in (object, memoryview) or is_mock or is_mapped_file)
 
 
-def _flat_bytes(value: Any) -> int:
-    """Return the size of a shallow copy if that is a whole one, and otherwise 0."""
-    if type(value) in (dict, list, set):
-        items = (*value, *value.values()) if type(value) is dict else tuple(value)
-        is_flat = SCALARS.issuperset(map(type, items)) or is_constant(items)
-        return 8 * max(1, len(value)) if is_flat else 0
-    is_array = type(value).__name__ == "ndarray" and not value.dtype.hasobject
-    return value.nbytes if is_array else 0
-
-
-def _kept_object(index: int) -> Any:
-    return _kept.get()[index]
-
-
 class _Snapshot(pickle.Pickler):
-    """A value's data at one moment; `named` returns the ids of what stays itself."""
+    """A value's data at one moment; `named` returns the ids of what stays itself.
+
+    Constants, and the collections that hold nothing else, are kept beside the pickle.
+    Copies thus share their texts and numbers, and are made quickly.
+    """
 
     def __init__(self, value: Any, named: Callable[[], Container[int]]) -> None:
+        self.size = 0  # of a copy in bytes, roughly
+        self.items = 0  # in its collections
+        self._named = named
+        self._kept: dict[int, Any] = {}  # by id
+        self._flat: dict[int, Any] = {}  # shallow copies, by the original's id
+        self._collections: dict[int, Any] = {}  # holds them, so that no id is reused
+        self._members: set[int] = set()  # the ids of the items of nested collections
         with io.BytesIO() as file:
             super().__init__(file, protocol=5)
-            self._named = named
-            self._kept: list[Any] = []
             self.dump(value)
-            self.data = file.getvalue()
-        self.size = len(self.data)  # of a copy, roughly
-        if self.size > SMALL_BYTES:
-            kinds = [type(part) for _, part in self.memo.copy().values()]
-            self.size += CONTAINER_BYTES * sum(map(kinds.count, (dict, list, set)))
-        self.clear_memo()
+            self._data = file.getvalue()
+        self.size = max(self.size, len(self._data))
 
     def load(self) -> Any:
         """Return a new copy."""
-        with _kept.set(self._kept):
-            return pickle.loads(self.data)
+        copies = {key: copy.copy(part) for key, part in self._flat.items()}
+        reader = pickle.Unpickler(io.BytesIO(self._data))
+        reader.persistent_load = (self._kept | copies).__getitem__  # type: ignore[method-assign]
+        return reader.load()
 
-    def reducer_override(self, value: Any) -> Any:
-        if value is _kept_object or not self._stays_itself(value):
-            return NotImplemented
-        self._kept.append(value)
-        return _kept_object, (len(self._kept) - 1,)
+    def persistent_id(self, value: Any) -> int | None:
+        kind = type(value)
+        if kind in SCALARS or kind is tuple:
+            # Outside a collection, it can be a library's encoding of its object.
+            is_kept = id(value) in self._members and is_constant(value)
+        elif kind in (dict, list, set):
+            is_kept = False
+        else:
+            is_kept = self._stays_itself(value)
+        if is_kept:
+            self._kept[id(value)] = value
+            return id(value)
+        if id(value) not in self._collections:
+            self._measure(value)
+        return id(value) if id(value) in self._flat else None
+
+    def _measure(self, value: Any) -> None:
+        kind = type(value)
+        if kind.__name__ == "ndarray" and not value.dtype.hasobject:
+            self._collections[id(value)] = value
+            self._flat[id(value)] = copy.copy(value)
+            self.size += value.nbytes
+        elif issubclass(kind, dict | list | set | deque):
+            self._collections[id(value)] = value
+            parts = (*value, *value.values()) if isinstance(value, dict) else (*value,)
+            is_flat = SCALARS.issuperset(map(type, parts)) or is_constant(parts)
+            if is_flat and kind in (dict, list, set):
+                self._flat[id(value)] = copy.copy(value)
+            else:
+                self._members.update(map(id, parts))
+            self.size += sys.getsizeof(self._flat.get(id(value), value))
+            self.items += len(value)
 
     def _stays_itself(self, value: Any) -> bool:
         kind = type(value)
@@ -252,7 +263,7 @@ class _Snapshot(pickle.Pickler):
         return is_users and copy.deepcopy(value) is value
 
 
-class _Content(_Snapshot):
+class _Content(pickle.Pickler):
     """A pickle that is only compared, so it omits the caches that reading fills.
 
     In a value that has no copy, a library's object is a resource, as a progress bar is.
@@ -260,7 +271,10 @@ class _Content(_Snapshot):
 
     def __init__(self, value: Any, *, is_copy: bool) -> None:
         self._is_copy = is_copy
-        super().__init__(value, set)
+        with io.BytesIO() as file:
+            super().__init__(file, protocol=5)
+            self.dump(value)
+            self.data = file.getvalue()
 
     def reducer_override(self, value: Any) -> Any:
         if value is object:

@@ -5,6 +5,7 @@ import io
 import pickle
 import threading
 import weakref
+from array import array
 from collections import Counter, defaultdict
 from dataclasses import dataclass
 from datetime import date
@@ -112,9 +113,34 @@ def test_all_nodes_get_a_copy_or_none_does(size_bytes, nodes, copies):
     assert {array.flags.writeable for array in own} == {copies > 1}
 
 
+@pytest.mark.parametrize("hold", [list, tuple, lambda pieces: Box(*pieces, [])])
+def test_copies_share_their_bytes_which_therefore_do_not_count(hold):
+    pieces = [bytes([number]) * 1_000_000 for number in range(3)]
+    settings = OwnSettings(Store, Config(extra={"a": hold(pieces), "b": []}), 1000)
+    first, second = (settings.for_node(name).extra for name in "xy")
+
+    first["b"].append(1)
+
+    assert second["b"] == []
+    assert getattr(second["a"], "items", second["a"])[2] is pieces[2]
+
+
+def test_the_bytes_that_encode_a_librarys_object_count():
+    settings = OwnSettings(Store, Config(extra=[array("b", bytes(100_000))]), 1000)
+
+    assert settings.for_node("a").extra is settings.for_node("b").extra
+
+
+def test_a_long_list_of_small_size_is_shared_by_many_nodes():
+    settings = OwnSettings(Store, Config(extra=[0] * 5000), 5000)
+
+    assert settings.for_node("a").extra is settings.for_node("b").extra
+
+
 @pytest.fixture
 def small_budget(monkeypatch):
     """Make 10 kB too large to copy for three nodes."""
+    monkeypatch.setattr(f"{OwnSettings.__module__}.SMALL_BYTES", 8_000)
     monkeypatch.setattr(f"{OwnSettings.__module__}.MAX_COPIED_BYTES", 25_000)
     monkeypatch.setattr(f"{OwnSettings.__module__}.MAX_GROWN_BYTES", 45_000)
 
@@ -171,7 +197,7 @@ def test_reading_a_missing_key_of_a_shared_defaultdict_changes_nothing(small_bud
 
 
 def test_closing_names_a_change_by_a_node_beyond_the_copies(small_budget):
-    cluster = Cluster(Counting, 2, carrier="virtual", extra=Box(0, bytes(10_000)))
+    cluster = Cluster(Counting, 2, carrier="virtual", extra=Box(0, bytearray(10_000)))
     cluster.add(3)
     cluster[4].write(1)
 
@@ -324,7 +350,7 @@ class Counting(Store):
 
 @pytest.mark.sockets
 def test_hosts_decide_by_the_size_of_the_whole_cluster():
-    extra = Box(0, bytes(MAX_COPIED_BYTES // 3))
+    extra = Box(0, bytearray(MAX_COPIED_BYTES // 3))
     cluster = Cluster(Counting, 4, processes=2, extra=extra)
     cluster[1].write(1)
 
@@ -422,9 +448,9 @@ def test_a_large_graph_is_read_only_for_many_nodes_but_its_copy_is_not(kind):
 
 def test_a_graph_is_measured_by_its_memory_not_by_its_pickle():
     graph = nx.gnm_random_graph(1000, 4000, seed=1)
-    settings = OwnSettings(Store, Config(extra=graph), 40)
+    settings = OwnSettings(Store, Config(extra=graph), 80)
 
-    assert 40 * len(pickle.dumps(graph)) < MAX_COPIED_BYTES
+    assert 80 * len(pickle.dumps(graph)) < MAX_COPIED_BYTES
     assert settings.for_node("a").extra is settings.for_node("b").extra
 
 
