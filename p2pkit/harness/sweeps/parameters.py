@@ -139,7 +139,17 @@ def _without_sort_keys(table: pd.DataFrame, runs: pd.Series[int]) -> pd.DataFram
     rows_per_run = table.attrs.get("rows_per_run", 0)
     if sizes.max() > rows_per_run:
         return table
-    added = _added_columns(table)
+    # A label that follows from a column which every run repeats is the sweep's own.
+    repeated = [
+        table[name].map(repr)
+        for name in table.columns.intersection(table.attrs["columns"])
+        if _most_values(table[name], runs) == table[name].map(repr).nunique()
+    ]
+    added = [
+        name
+        for name in _added_columns(table)
+        if all(_most_values(table[name], column) > 1 for column in repeated)
+    ]
     if sizes.min() < rows_per_run:
         return table[added]
     # All rows are there, unless equal shares of several tables have replaced them.
@@ -199,7 +209,10 @@ def _telling_apart(
     ]
 
 
-def _most_values(column: pd.Series[Any], groups: pd.Series[int]) -> int:
+def _most_values(column: pd.Series[Any], groups: pd.Series[Any]) -> int:
     """Return the most different values that a column has in one group."""
-    values = column.map(repr) if column.dtype == object else column  # lists too
-    return max(values.groupby(groups).nunique(dropna=False), default=0)
+    if column.dtype == object:
+        column = column.map(repr)  # lists too
+    elif column.dtype.kind == "f":
+        column = column.astype("float32")  # without rounding errors
+    return max(column.groupby(groups).nunique(dropna=False), default=0)

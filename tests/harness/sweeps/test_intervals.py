@@ -197,6 +197,24 @@ def test_joined_sweeps_that_were_sorted_and_renumbered_are_refused(labels, key):
     assert sorted(intervals(table, by="k").ms) == [8, 16, 108, 116]
 
 
+@pytest.mark.parametrize("rows", [slice(None), slice(1, None)])
+def test_a_label_that_follows_from_a_sweeps_column_joins_nothing(rows):
+    table = tabulated(0)[rows]
+    labeled = table.assign(kind=table.op.map({"get": "read", "put": "write"}))
+
+    summary = intervals(labeled.sort_values("kind", ignore_index=True, kind="stable"))
+
+    assert list(summary.ms) == pytest.approx(list(intervals(table).ms))
+
+
+def test_rounding_errors_are_no_label():
+    table = swept(10, 2)
+    table["took_s"] = np.where(table.node == "n0", 3.0, 3.0 + 1e-15)
+    table = table.sort_values("node", ignore_index=True).drop(columns="node")
+
+    assert list(intervals(table.drop(columns="ok")).messages) == [18, 26]
+
+
 def test_joined_halves_of_sweeps_are_refused():
     halves = [tabulated(k).query("op == 'get'").assign(k=k) for k in (0, 100)]
 
