@@ -1,6 +1,5 @@
 """What `watch` returns for ``code=True`` and ``original=``."""
 
-import atexit
 import os
 import secrets
 from collections.abc import Mapping
@@ -29,7 +28,6 @@ from p2pkit.view.code.still import CodeStill
 from p2pkit.view.code.story import Narrator, Story, story_of
 from p2pkit.view.frontends.detection import resolve_where
 from p2pkit.view.frontends.live_view import CellOutput, LiveView
-from p2pkit.view.frontends.server import Page
 from p2pkit.view.sessions import recording
 from p2pkit.view.sessions.guides import DEFAULT_SEED
 from p2pkit.view.sessions.messages import Settings
@@ -144,19 +142,12 @@ class CodeView(LiveView):
     ) -> None:
         super().__init__(cluster, None, Settings(), "still", port, 1.0)
         self._code = CodeSession(source)
-        self._cell = CellOutput(self.__repr__, self._code_still)
-        session: Any = self._code
+        self._cell = CellOutput(self.__repr__, self.still)
         if isinstance(source, clusters.ClusterRecorder):
             source.start()
         with close_on_error(self):
-            if form == "browser":
-                self._page = Page(session, port).__enter__()
-            elif form == "cell":
-                from p2pkit.view.frontends.widget import OverlayWidget
-
-                self._cell.widget = OverlayWidget(session)
-                atexit.register(self.freeze)
-            elif folder := os.environ.get(recording.FOLDER):
+            self._connect(self._code, form, port)
+            if form == "still" and (folder := os.environ.get(recording.FOLDER)):
                 self._embed_recording(Path(folder))
 
     def _embed_recording(self, folder: Path) -> None:
@@ -165,12 +156,9 @@ class CodeView(LiveView):
         title = self._code.story["title"]
         self._cell.recording = recording.embedded(path, "recording code", title)
 
-    def _code_still(self) -> CodeStill:
-        return CodeStill(self._code.story)
-
     def still(self) -> Any:
         """Return what the view shows first, as HTML without scripts."""
-        return self._code_still()
+        return CodeStill(self._code.story)
 
     def play(self, what: Any, speed: float | None = None, step: bool = False) -> Self:
         """Raise `LocalProtocolError`: a code view plays no paths."""
@@ -199,4 +187,4 @@ class CodeView(LiveView):
         super().close()
 
     def __repr__(self) -> str:
-        return repr(self._code_still())
+        return repr(self.still())

@@ -142,7 +142,7 @@ class OverlayWidget(anywidget.AnyWidget):
             script=module(),
             opening=opening,
             view_id=view_id,
-            **session.settings.as_dict(),
+            **session.settings,
         )
         skip_cell_hooks(self)
         self.on_msg(self._on_message)

@@ -1,6 +1,5 @@
 """What `watch` returns for a `Guest`."""
 
-import atexit
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, NamedTuple, NoReturn
@@ -10,7 +9,6 @@ from p2pkit.core import LocalProtocolError
 from p2pkit.core.errors import close_on_error
 from p2pkit.runtime.files import save_file, user_path
 from p2pkit.view.frontends.live_view import CellOutput, LiveView
-from p2pkit.view.frontends.server import Page
 from p2pkit.view.guest.session import GuestSession
 from p2pkit.view.sessions import recording
 from p2pkit.view.sessions.messages import Settings
@@ -45,15 +43,8 @@ class GuestView(LiveView):
         super().__init__(guest, None, Settings(), "still", port, 1.0)
         self._own = GuestSession(guest)
         self._cell = CellOutput(self.__repr__, self.still)
-        session: Any = self._own
         with close_on_error(self):
-            if form == "browser":
-                self._page = Page(session, port).__enter__()
-            elif form == "cell":
-                from p2pkit.view.frontends.widget import OverlayWidget
-
-                self._cell.widget = OverlayWidget(session)
-                atexit.register(self.freeze)
+            self._connect(self._own, form, port)
             if form != "still":
                 self._own.start()
 

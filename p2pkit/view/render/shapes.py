@@ -83,10 +83,8 @@ def box(
 def pill(words: str, x: float, y: float, color: str) -> str:
     """Return centered text in a white frame, which hides the lines behind it."""
     half = CHAR_WIDTH * len(words) / 2 + 5
-    return (
-        f'<rect x="{x - half:.1f}" y="{y - 8:.1f}" width="{2 * half:.1f}" height="16" '
-        f'rx="8" fill="#fff" stroke="{color}"/>{small_text(words, x, y)}'
-    )
+    frame = box(x - half, y - 8, 2 * half, 16, "#fff", 8, more=f'stroke="{color}"')
+    return frame + small_text(words, x, y)
 
 
 def arrowhead(points: Sequence[Position], color: str, size: float = 9) -> str:

@@ -32,6 +32,7 @@ from p2pkit.view.render.shapes import (
     MUTED,
     TEXT_HALO,
     arrowhead,
+    polyline,
 )
 from p2pkit.view.text import escape
 
@@ -574,7 +575,11 @@ def _overlay_parts(drawing: Drawing) -> list[str]:
         *(_edge_group(strand, drawing) for strand in picture.edge_groups),
         *(decorations.below_nodes(drawing, scene) if scene else ()),
         *(_hop_svg(line, drawing) for line in picture.path),
-        *(_leader_line(*label.leader) for label in drawing.labels if label.leader),
+        *(
+            polyline(label.leader, "#aaaaaa", 1)
+            for label in drawing.labels
+            if label.leader
+        ),
         *(_node_svg(dot, drawing) for dot in picture.dots),
         *(decorations.above_nodes(drawing, scene) if scene else ()),
         *drawing.charts,
@@ -736,12 +741,6 @@ def _label_svg(label: Label) -> str:
         f'<text {place} font-size="11" text-anchor="{label.anchor}" {TEXT_HALO}>'
         f"{escape(label.text)}</text>"
     )
-
-
-def _leader_line(begin: Point, end: Point) -> str:
-    (x1, y1) = begin
-    (x2, y2) = end
-    return f'<path d="M{x1:.1f} {y1:.1f}L{x2:.1f} {y2:.1f}" stroke="#aaaaaa"/>'
 
 
 def _cross_svg(center: Position, arm: float, color: str, width: float) -> str:

@@ -1,19 +1,26 @@
-"""The connections of a view that is not an overlay's, to its tabs and cells."""
+"""The connections of a view to its tabs and cells."""
 
 import threading
 from abc import ABC, abstractmethod
 from collections.abc import Callable
-from typing import Any
+from typing import Any, Protocol
 
 from p2pkit.view.sessions.messages import Settings, encode_json
-from p2pkit.view.sessions.session import ViewConnection
+
+
+class ViewConnection(Protocol):
+    """A connection to a view."""
+
+    def send(self, text: str) -> None:
+        """Send a message without blocking."""
+        ...
 
 
 class Broadcaster(ABC):
-    """What a widget or a page needs of a `Session` to receive its messages."""
+    """What a widget or a page needs of a session to receive its messages."""
 
     def __init__(self) -> None:
-        self.settings = Settings()  # of the overlay's widget; this view has none
+        self.settings = Settings()  # of the widget; only an overlay's view uses them
         self.listeners: list[Callable[[dict[str, Any]], object]] = []
         self._ports: list[ViewConnection] = []
         self._lock = threading.RLock()
@@ -52,5 +59,5 @@ class Broadcaster(ABC):
                 port.send(text)
 
     def set(self, changes: dict[str, Any]) -> None:
-        """Keep the settings of the widget, which do not concern this view."""
+        """Keep the settings of the widget."""
         self.settings.change(changes)

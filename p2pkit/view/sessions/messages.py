@@ -156,19 +156,12 @@ kinds shown (None for all); whether the view is paused, and at what run time; th
 selected node, or two space-separated names for a link; whether to draw dead nodes."""
 
 
-class Settings:
+class Settings(dict[str, Any]):
     """The settings of one view."""
 
     def __init__(self, **settings: Any) -> None:
-        self._values = dict(DEFAULTS)
+        super().__init__(DEFAULTS)
         self.change(settings)
-
-    def __getitem__(self, name: str) -> Any:
-        return self._values[name]
-
-    def as_dict(self) -> dict[str, Any]:
-        """Return all settings by name."""
-        return dict(self._values)
 
     def change(self, changes: dict[str, Any]) -> None:
         """Apply all of the given changes, or none of them.
@@ -177,7 +170,7 @@ class Settings:
         """
         for name, value in changes.items():
             _validate_setting(name, value)
-        self._values.update(changes)
+        self.update(changes)
 
 
 def _validate_setting(name: str, value: Any) -> None:

@@ -12,7 +12,7 @@ import threading
 from collections.abc import Callable, Mapping
 from contextlib import ExitStack, suppress
 from math import inf
-from typing import Any, NamedTuple, Protocol
+from typing import Any, NamedTuple
 from weakref import WeakSet
 
 from p2pkit.calls import steps
@@ -27,11 +27,10 @@ from p2pkit.observe.frames import Frame
 from p2pkit.observe.paths import Hop, hops_of
 from p2pkit.view.model.layout import Position, default_layout, overlay_of
 from p2pkit.view.model.picture import key_of
-from p2pkit.view.render.operation.figure import (
-    count_members,
-)
+from p2pkit.view.render.operation.figure import count_members
 from p2pkit.view.sessions import commands, messages, panels
 from p2pkit.view.sessions.backlog import Bookmark
+from p2pkit.view.sessions.broadcast import Broadcaster, ViewConnection
 from p2pkit.view.sessions.calls import DrawnCall, DrawnCalls, cleared
 from p2pkit.view.sessions.controller import Controller, HistoryLine
 from p2pkit.view.sessions.frame_store import FrameStore
@@ -63,14 +62,6 @@ FAILED_TEXT = "This view has stopped after an error ({}): watch the cluster agai
 SUSPENDED_TEXT = "A later cell watches this cluster; this is the recording until then."
 
 
-class ViewConnection(Protocol):
-    """A connection to a view."""
-
-    def send(self, text: str) -> None:
-        """Send a message without blocking."""
-        ...
-
-
 class ProtocolMenu(NamedTuple):
     """The protocols that a page can switch to, see `LiveView.offer`."""
 
@@ -80,7 +71,7 @@ class ProtocolMenu(NamedTuple):
     topics: Mapping[str, str] = {}
 
 
-class Session:
+class Session(Broadcaster):
     """The state shared by all tabs and cells that show one view.
 
     `cluster` has `frames`, `now` and nodes. `layout` is as for `still`, and `speed` is
@@ -96,21 +87,19 @@ class Session:
         speed: float = 1.0,
         places: Mapping[str, Position] | None = None,
     ) -> None:
+        super().__init__()  # its lock guards the frames too
         self.settings = settings
         self.has_ended = False
         self.ended_text = ENDED_TEXT
         self.menu: ProtocolMenu | None = None
         self.guide: dict[str, Any] | None = None  # each view plays it first
         self.on_end: Callable[[], object] = lambda: None
-        self.listeners: list[Callable[[dict[str, Any]], object]] = []
         self._layout = layout
         self._speed = speed
-        self._ports: list[ViewConnection] = []
         self._scene = 0
         self._settled = WeakSet[Follower]()  # drawn to their end, or not of this view
         self._new_calls = Throttle(MIN_SHOWN_S)
         self._dismissed: Follower | None = None
-        self._lock = threading.RLock()  # guards the frames and the ports
         self._feed_lock = threading.RLock()  # guards feed and controller; taken first
         self._threads: SessionThreads | None = None
         self._open(cluster, places)
@@ -396,25 +385,10 @@ class Session:
     def join(self, port: ViewConnection) -> None:
         """Send a view connection the full state, and subscribe it to updates."""
         with self._lock:
-            port.send(self.hello_text())
+            super().join(port)
             if not self.is_live:
                 text = self.ended_text if self.has_ended else SUSPENDED_TEXT
                 port.send(messages.encode_json({"type": "ended", "text": text}))
-            self.subscribe(port)
-
-    def subscribe(self, port: ViewConnection) -> None:
-        with self._lock:
-            if port not in self._ports:
-                self._ports.append(port)
-
-    def unsubscribe(self, port: ViewConnection) -> None:
-        with self._lock:
-            if port in self._ports:
-                self._ports.remove(port)
-
-    def hello_text(self) -> str:
-        """Return the encoded ``hello`` message that initializes a view."""
-        return messages.encode_json(self.hello())
 
     def hello(
         self, *, live: bool = True, frames: list[Frame] | None = None
@@ -429,7 +403,7 @@ class Session:
                 "type": "hello",
                 "about": about | {"missing_s": first_s - self.opened_s},
                 **self.frame_store.initial_state(frames),
-                "settings": self.settings.as_dict(),
+                "settings": dict(self.settings),
                 "play": latest,
                 "calls": [x for x in self._calls.since(first_s) if x is not latest],
                 "guide": self.guide,
@@ -541,12 +515,6 @@ class Session:
     def broadcast(self, message: Mapping[str, Any]) -> None:
         if not self.is_suspended:
             self.broadcast_text(messages.encode_json(message))
-
-    def broadcast_text(self, text: str) -> None:
-        """Send an already encoded message to every connected view."""
-        with self._lock:
-            for port in self._ports:
-                port.send(text)
 
     def refresh(self) -> None:
         """Send any changes to the controls, the history and in-flight messages."""
