@@ -70,7 +70,10 @@ class Stall(NamedTuple):
 
 
 class HostRunner(Protocol):
-    """Runs the hosts of one cluster and passes commands to them."""
+    """Runs the hosts of one cluster and passes commands to them.
+
+    The defaults are for a single host in the caller's process, which never exits.
+    """
 
     hosts: int  # number of hosts, each with one `Population`
     has_process_per_node: bool  # whether each host process runs one node
@@ -80,14 +83,12 @@ class HostRunner(Protocol):
     on_losses: Callable[[Losses], object]  # for the records that a host did not send
     on_lost_answer: Callable[[bytes, Record], None]  # a request's tid, and the drop
     callback_threads: list[int]  # those that are running callbacks of a user's future
-
-    @property
-    def lock(self) -> AbstractContextManager[object]:
-        """The lock that serializes changes to nodes across threads."""
+    lock: AbstractContextManager[object]  # serializes changes to nodes across threads
 
     @property
     def can_restart(self) -> bool:
         """Whether a dead node can start again."""
+        return True
 
     def open(self, on_record: Callable[[Record], None], on_news: OnUpdate) -> None:
         """Start the hosts and wait until all are ready."""
@@ -97,6 +98,7 @@ class HostRunner(Protocol):
 
     def grow(self, hosts: int, task: HostConfig) -> list[int]:
         """Start more hosts and return their indices; reuse old hosts if none start."""
+        return [0]
 
     def wait(self, futures: Iterable[Future[Any]], timeout_s: float) -> bool:
         """Wait until all futures are done; return False on timeout."""
@@ -109,9 +111,11 @@ class HostRunner(Protocol):
 
     def stuck_nodes(self) -> list[str]:
         """Return the names of the nodes that keep their hosts from answering."""
+        return []
 
     def why_blocked(self) -> str:
         """Return which nodes keep their hosts from answering; empty if none does."""
+        return ""  # a node that never returns blocks the caller too
 
     def now(self) -> float:
         """Return the seconds since the run began."""
@@ -130,12 +134,14 @@ class HostRunner(Protocol):
 
     def take_output(self) -> str:
         """Return what nodes have printed in other processes since the last call."""
+        return ""
 
     def signal(self, host: int, name: str) -> None:
         """Apply ``kill``, ``pause`` or ``resume`` to a host process."""
 
     def restart_host(self, host: int, task: HostConfig) -> None:
         """Restart a host process that has exited, without its nodes."""
+        return
 
     def open_socket(self, family: int, kind: int, proto: int) -> socket.socket:
         """Open a socket in the nodes' network."""
@@ -147,6 +153,7 @@ class HostRunner(Protocol):
 
     def is_up(self, host: int) -> bool:
         """Return whether a host process exists."""
+        return True
 
     def close(self) -> None:
         """Stop the hosts and release their resources."""

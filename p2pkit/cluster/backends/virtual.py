@@ -11,6 +11,7 @@ from typing import Any, Self
 
 from p2pkit.cluster.backends.carrier import (
     HostConfig,
+    HostRunner,
     OnUpdate,
     require_outside_callback,
 )
@@ -80,7 +81,7 @@ _ENDS_LOOP = (MUTATING_COMMANDS - {"call"}) | {"watch", "follow"}
 """Commands after which every frame is drawn again: a loop has only unfollowed calls."""
 
 
-class VirtualCarrier:
+class VirtualCarrier(HostRunner):
     """Runs all nodes in virtual time; the clock advances while a caller waits.
 
     Several threads may use it: one at a time advances the clock, and periodically
@@ -95,12 +96,11 @@ class VirtualCarrier:
     on_losses: Callable[[Any], object]  # never called: it drops no records
     on_lost_answer: Callable[[bytes, Record], None]
     is_paced = False  # whether its owner keeps it in step with the wall clock
-    can_restart = True
     has_only_recorders = False  # whether no watcher shows frames as they come
 
     def __init__(self, task: HostConfig) -> None:
         self._task = task
-        self.lock = FairRLock()
+        self.lock: FairRLock = FairRLock()
         self.callback_threads: list[int] = []
         self._ticker: NodeTimer | None = None
         self._ticks = 0
@@ -178,10 +178,6 @@ class VirtualCarrier:
                 self._publish(rest=True)
         return OperationFuture(operation, self.lock)
 
-    def grow(self, hosts: int, task: HostConfig) -> list[int]:
-        """Return the only host, which holds all nodes in virtual time."""
-        return [0]
-
     def wait(self, futures: Iterable[Future[Any]], timeout_s: float) -> bool:
         with interrupts.deferred(self.simulation), self.lock:
             is_paced = self._waits >= _UNPACED_WAITS and not self._is_listening
@@ -254,26 +250,9 @@ class VirtualCarrier:
                 driver.tap = next_tap
                 self._publish()
 
-    def stuck_nodes(self) -> list[str]:
-        return []
-
-    def why_blocked(self) -> str:
-        return ""  # a node that never returns blocks the caller too
-
-    def take_output(self) -> str:
-        """Return an empty string: the nodes' output is not captured."""
-        return ""
-
     def signal(self, host: int, name: str) -> None:
         """Not used: no node is a process here."""
         raise NotImplementedError
-
-    def restart_host(self, host: int, task: HostConfig) -> None:
-        """Do nothing: the virtual host never exits."""
-
-    def is_up(self, host: int) -> bool:
-        """Return True: the virtual host never exits."""
-        return True
 
     def close(self) -> None:
         """Close the simulation, so that nodes release their resources."""
@@ -521,8 +500,7 @@ class DeliveryCounter(ChainedTap):
         self.ended: Operation[None] = Operation("step")
 
     def heard(self, node: Node, sender: Address, message: Any, data: bytes) -> None:
-        if self._next_tap is not None and self._next_tap.hears:
-            self._next_tap.heard(node, sender, message, data)
+        super().heard(node, sender, message, data)
         self.left -= 1
         if not self.left:
             self.ended.finish(None)

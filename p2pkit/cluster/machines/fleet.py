@@ -5,7 +5,6 @@ its failure and measure its clock offset. Read next: ``agent.py``.
 """
 
 import itertools
-import socket
 import threading
 import time
 from collections import deque
@@ -17,11 +16,10 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 import msgspec
 
-from p2pkit.cluster.processes.launcher import Channel, HostExit, done
+from p2pkit.cluster.processes.launcher import Channel, HostExit, Launcher, done
 from p2pkit.cluster.processes.wire import HostStartup
 from p2pkit.core import Address, ClusterError, SpawnFailed, format_address
 from p2pkit.net.clocks import wall_offset_s
-from p2pkit.net.node import open_socket
 
 if TYPE_CHECKING:
     import zmq
@@ -87,7 +85,7 @@ class Machine:
         self.signals: deque[Future[None]] = deque()  # answered in order
 
 
-class Fleet:
+class Fleet(Launcher):
     """The `Launcher` of one cluster on many machines.
 
     Agents and hosts connect to `listen`. A machine that is silent for `silence_s`
@@ -178,10 +176,6 @@ class Fleet:
         self._post(order)
         return signaled
 
-    def open_socket(self, family: int, kind: int, proto: int) -> Future[socket.socket]:
-        """Open a socket in this process, since all machines share one network."""
-        return done(open_socket(family, kind, proto))
-
     def spawn(self) -> Future[Channel]:
         """Raise `ClusterError`: agents only start hosts."""
         reason = (
@@ -190,9 +184,6 @@ class Fleet:
             "cluster.addresses"
         )
         raise ClusterError(reason)
-
-    def fileno(self) -> None:
-        """Return None: failures are detected by timeout, not by a descriptor."""
 
     def deaths(self) -> list[HostExit]:
         """Ping the machines when due; return the hosts that have exited since."""

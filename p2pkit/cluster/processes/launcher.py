@@ -64,13 +64,18 @@ class Launcher(Protocol):
         """Apply ``kill``, ``pause`` or ``resume`` to a host; return a future."""
 
     def open_socket(self, family: int, kind: int, proto: int) -> Future[socket.socket]:
-        """Open a socket in the hosts' network; fails with the system's error."""
+        """Open a socket in the hosts' network; fails with the system's error.
+
+        By default, this process shares that network.
+        """
+        return done(open_socket(family, kind, proto))
 
     def spawn(self) -> Future[Channel]:
         """Start a helper process that will run one external program."""
 
     def fileno(self) -> int | None:
         """Return a descriptor that signals host exits; None if they need polling."""
+        return None
 
     def deaths(self) -> list[HostExit] | None:
         """Return the hosts that exited since the last call; None if all have."""
@@ -91,7 +96,7 @@ def local_launcher(network: Network = "host") -> Launcher:
     return SpawnLauncher()
 
 
-class ForkLauncher:
+class ForkLauncher(Launcher):
     """A launcher whose hosts are forked by a supervisor process, and die with it.
 
     `network` is "host" for the machine's network, or "private" for a new network
@@ -176,7 +181,7 @@ def _check_prepared(answer: SupervisorReply) -> None:
         raise NetworkRefused(body["step"], body["errno"])
 
 
-class SpawnLauncher:
+class SpawnLauncher(Launcher):
     """A launcher that starts an interpreter per host: slower, but needs no fork."""
 
     def open(self, handover: HostStartup, log: Path) -> Future[None]:
@@ -201,10 +206,6 @@ class SpawnLauncher:
                 process.send_signal(getattr(signal, stop))
         return done(None)
 
-    def open_socket(self, family: int, kind: int, proto: int) -> Future[socket.socket]:
-        """Open a socket in this process, which shares the hosts' network."""
-        return done(open_socket(family, kind, proto))
-
     def spawn(self) -> Future[Channel]:
         """Raise `ClusterError`: the program could outlive its cluster."""
         reason = (
@@ -212,10 +213,6 @@ class SpawnLauncher:
             "the program yourself; it can join a cluster on this machine"
         )
         raise ClusterError(reason)
-
-    def fileno(self) -> int | None:
-        """Return None: host exits must be polled."""
-        return None
 
     def deaths(self) -> list[HostExit] | None:
         exits = []
