@@ -10,7 +10,7 @@ from msgspec import Struct
 from p2pkit.calls.summary import DOWN, USEFUL, CallSummary, hops_of_route
 from p2pkit.cluster.telemetry.standing import BUILT_IN_TITLES
 from p2pkit.core import Address, Contact, Id, brief, short
-from p2pkit.core.value_text import counted
+from p2pkit.core.value_text import counted, cut
 from p2pkit.protocols.wording import listed
 
 MAX_RESULT_CHARS = 40
@@ -65,15 +65,15 @@ def result_text(value: Any, name_of: Callable[[Address], str], id_bits: int) -> 
             first = value.__struct_fields__[0]
             shown = result_text(getattr(value, first), name_of, id_bits)
             return f"{type(value).__name__}({first}={shown}, …)"
-    return _cut(brief(value), MAX_RESULT_CHARS)
+    return cut(brief(value), MAX_RESULT_CHARS)
 
 
 def quoted(text: str | bytes) -> str:
     """Return the beginning of a text in quotes; in hex, if it is not printable."""
     data = text.encode(errors="replace") if isinstance(text, str) else text
     if not _is_text(data):
-        return _cut(f"0x{data.hex()}", 11)
-    return f"“{_cut(data.decode(), MAX_RESULT_CHARS)}”"
+        return cut(f"0x{data.hex()}", 11)
+    return f"“{cut(data.decode(), MAX_RESULT_CHARS)}”"
 
 
 def error_text(error: str, name_of: Callable[[Address], str]) -> str:
@@ -220,8 +220,8 @@ def main_clause(error: str) -> str:
     if len(error) > MAX_ERROR_CHARS:
         error = error.rsplit(": ", 1)[0]
     if location := _LOCATION.search(error):  # of a crash; useless without its number
-        return _cut(error[: location.start()], MAX_ERROR_CHARS) + location[0]
-    return _cut(error, MAX_ERROR_CHARS)
+        return cut(error[: location.start()], MAX_ERROR_CHARS) + location[0]
+    return cut(error, MAX_ERROR_CHARS)
 
 
 def _finders(summary: CallSummary) -> str:
@@ -316,7 +316,3 @@ def _is_long(value: Any) -> bool:
 
 def _is_text(data: bytes) -> bool:
     return data.decode(errors="surrogateescape").isprintable()
-
-
-def _cut(text: str, max_chars: int) -> str:
-    return text if len(text) <= max_chars else f"{text[: max_chars - 1]}…"

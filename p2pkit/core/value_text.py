@@ -60,7 +60,7 @@ def value_text(
     try:
         return writer.text(value, MAX_DEPTH)
     except Exception:  # noqa: BLE001  # a user's collection may raise anything
-        return writer.cut(f"<{type(value).__name__}>")
+        return cut(f"<{type(value).__name__}>", max_chars)
 
 
 def is_address(value: Any) -> TypeGuard[Address]:
@@ -84,16 +84,12 @@ class _Writer:
         self._id_bits = id_bits
         self._values_left = 8 * MAX_ITEMS
 
-    def cut(self, text: str) -> str:
-        limit = self._max_chars
-        return text if len(text) <= limit else text[: limit - 1] + "…"
-
     def text(self, value: Any, depth: int) -> str:
         self._values_left -= 1
         simple = self._peer(value) or self._scalar(value)
         if not simple and (depth == 0 or self._values_left < 0):
             return "…"
-        return self.cut(simple or self._compound(value, depth - 1))
+        return cut(simple or self._compound(value, depth - 1), self._max_chars)
 
     def _peer(self, value: Any) -> str:
         if isinstance(value, Contact):
@@ -193,6 +189,11 @@ def _runs(items: Iterable[str], is_whole: bool) -> Iterator[str]:
             yield f"{text} ({count} times)"
         else:
             yield from [text] * count
+
+
+def cut(text: str, max_chars: int) -> str:
+    """Return a text that ends with an ellipsis if it had to be shortened."""
+    return text if len(text) <= max_chars else text[: max_chars - 1] + "…"
 
 
 def counted(number: int, noun: str, plural: str = "") -> str:

@@ -16,7 +16,7 @@ from zlib import crc32
 from p2pkit.core import Contact, Id, Protocol, short
 from p2pkit.core.description import Drawing, Hue, Key, Look, Overview, State, Trail
 from p2pkit.core.state import id_bits_of, state_of, stored_keys
-from p2pkit.core.value_text import NameOf, is_address, is_id, value_text
+from p2pkit.core.value_text import NameOf, cut, is_address, is_id, value_text
 from p2pkit.introspection.attributes import dotted_attributes, large_size, unpack
 from p2pkit.protocols.registry import find_description
 
@@ -294,7 +294,7 @@ class AttributePicture:
         texts = {value: self._text(value) for value in set(column.values())}
         categories = {}
         for node, look in looks.items():
-            category = f"{_cut(name)} is not set"
+            category = f"{cut(name, MAX_CHARS)} is not set"
             if node in column:
                 category = f"{title} = {texts[column[node]]}"
             categories[category] = node in column and bool(column[node].plain)
@@ -315,10 +315,10 @@ class AttributePicture:
         return self._hues[category]
 
     def _add_arrows(self, looks: dict[str, Look], name: str, column: Column) -> None:
-        arrow = f"arrow to {_cut(name)}"
+        arrow = f"arrow to {cut(name, MAX_CHARS)}"
         if any(x.kind == "size" and x.plain > MAX_ARROWS for x in column.values()):
             arrow += f" (up to {MAX_ARROWS})"
-        ring = f"{_cut(name)} is the node itself"
+        ring = f"{cut(name, MAX_CHARS)} is the node itself"
         for node, value in column.items():
             peers = self._peers(value)
             trails = [Trail((node, peer), "", arrow) for peer in peers if peer != node]
@@ -345,7 +345,7 @@ class AttributePicture:
 
     def _text(self, value: Value, max_chars: int = MAX_CHARS) -> str:
         if isinstance(value.plain, _Text):
-            return _cut(value.plain, max_chars)
+            return cut(value.plain, max_chars)
         if isinstance(value.plain, float):
             return f"{value.plain:.4g}"
         is_count = value.kind == "number" and not is_id(value.plain)
@@ -369,8 +369,5 @@ def _is_scalable(value: Value) -> bool:
 
 
 def _title(name: str, column: Column) -> str:
-    return f"len({_cut(name)})" if "size" in _kinds(column) else _cut(name)
-
-
-def _cut(text: str, max_chars: int = MAX_CHARS) -> str:
-    return text if len(text) <= max_chars else text[: max_chars - 1] + "…"
+    shown = cut(name, MAX_CHARS)
+    return f"len({shown})" if "size" in _kinds(column) else shown

@@ -6,7 +6,7 @@ from typing import Any
 
 from p2pkit.core import Address, Contact, Id, format_address, short
 from p2pkit.core.description import PanelTable, Peer, PlainCell
-from p2pkit.core.value_text import value_text
+from p2pkit.core.value_text import cut, value_text
 from p2pkit.faults.nat import Internet
 from p2pkit.protocols.registry import tables_of
 
@@ -87,5 +87,4 @@ def _cell_text(cell: Any, names: Mapping[Any, str], nodes: list[str]) -> str:
             text = cell.decode(errors="replace")
             is_text = text.isprintable() and "\ufffd" not in text
             cell = text if is_text else cell[:4].hex() + "…" * (len(cell) > 4)
-    text = str(cell)
-    return text if len(text) <= MAX_TEXT else text[: MAX_TEXT - 1] + "…"
+    return cut(str(cell), MAX_TEXT)
