@@ -6,12 +6,13 @@ in which its count may be a lower bound although it has ended.
 
 from bisect import bisect_left
 from collections.abc import Iterator
+from dataclasses import dataclass
 from functools import cached_property
 from itertools import chain
 from math import inf
 from typing import TYPE_CHECKING, Protocol
 
-from p2pkit.calls.broadcasts import Broadcasts
+from p2pkit.calls.broadcasts import Broadcasts, sent_s
 from p2pkit.calls.joined_log import Cause, JoinedLog, LoggedMessage, cause_at, cause_of
 from p2pkit.calls.pending import Pending
 from p2pkit.cluster.control.operations import TIME_LIMIT_S, FollowedOperation
@@ -43,30 +44,21 @@ class _Members(Protocol):
     is_carried: bool
 
 
+@dataclass
 class Background:
     """The work beside an operation's `call_log`; it has none of its `own` causes."""
 
-    def __init__(
-        self,
-        run: ClusterRun,
-        log: JoinedLog,
-        operation: FollowedOperation,
-        call_log: _Members,
-        pending: Pending,
-        own: set[Cause],
-    ) -> None:
-        self._run = run
-        self._log = log
-        self._operation = operation
-        self._call_log = call_log
-        self._broadcasts = call_log.broadcasts
-        self._pending = pending
-        self._own = own
+    run: ClusterRun
+    log: JoinedLog
+    operation: FollowedOperation
+    call_log: _Members
+    pending: Pending
+    own: set[Cause]
 
     def quiet_s(self, last_s: float) -> float:
         """Return until when a round may carry on what was last seen at `last_s`."""
-        if self._broadcasts.informed:
-            holders = set(self._broadcasts.informed)
+        if self.call_log.broadcasts.informed:
+            holders = set(self.call_log.broadcasts.informed)
             quiet_s = last_s + self._round_wait_s()
         else:
             holders = {message.target for message in self._dead_ends}
@@ -76,7 +68,7 @@ class Background:
 
     def may_send_later(self) -> bool:
         """Return whether a call without an answer may have left work for a timer."""
-        operation = self._operation
+        operation = self.operation
         is_answered = operation.result is not None or bool(operation.error)
         return not is_answered and self._has_timer(
             {operation.origin}, operation.deadline_s
@@ -91,23 +83,23 @@ class Background:
             "exchanged": self._exchanged(),
             "rounds": chain(self._unrecognized(), self._repeated()),
         }
-        call_log = self._call_log.parents
+        call_log = self.call_log.parents
         return {
             gap: [message for message in messages if message not in call_log]
             for gap, messages in suspects.items()
         }
 
     def _has_timer(self, nodes: set[str], until_s: float) -> bool:
-        has_timer = self._pending.has_other_timer
-        return any(has_timer(node, self._own, until_s) for node in nodes)
+        has_timer = self.pending.has_other_timer
+        return any(has_timer(node, self.own, until_s) for node in nodes)
 
     def _round_wait_s(self) -> float:
-        call_log = self._call_log
+        call_log = self.call_log
         if not call_log.parents:
             return FIRST_ROUND_S
-        began_s = min(entry.at_s for entry in self._broadcasts.informed.values())
+        began_s = min(entry.at_s for entry in call_log.broadcasts.informed.values())
         first_delay_s = next(iter(call_log.parents)).sent.at_s - began_s
-        round_s = max(getattr(self._run.task.config, "round_s", 0.0), first_delay_s)
+        round_s = max(getattr(self.run.task.config, "round_s", 0.0), first_delay_s)
         return max(QUIET_S, QUIET_ROUNDS * round_s) + (
             RETRY_S if call_log.lost else 0.0
         )
@@ -115,20 +107,20 @@ class Background:
     @cached_property
     def _dead_ends(self) -> list[LoggedMessage]:
         """The messages that were no answer, and led to no other."""
-        parents = self._call_log.parents
+        parents = self.call_log.parents
         continued = set(parents.values())
         return [
             message
             for message, parent in parents.items()
             if message.receipts and message not in continued
-            if not message.sent.is_reply and message.target != self._operation.origin
+            if not message.sent.is_reply and message.target != self.operation.origin
             if parent is None or message.target != parent.source
         ]
 
     def _exchanged(self) -> Iterator[LoggedMessage]:
         """Yield what woke its tasks, and what other tasks sent when it woke them."""
-        log = self._log
-        for cause in self._call_log.causes:
+        log = self.log
+        for cause in self.call_log.causes:
             for wake in log.woken_by.get(cause, ()):
                 if wake.kind != "stated":
                     yield from log.sends.get(cause_of(wake), ())
@@ -140,23 +132,19 @@ class Background:
 
     def _unrecognized(self) -> Iterator[LoggedMessage]:
         """Yield what may be further copies, if rounds carry its broadcast."""
-        if self._call_log.is_carried:
-            last_s = max(message.sent.at_s for message in self._call_log.parents)
-            yield from self._broadcasts.possible_copies(last_s + TIME_LIMIT_S)
+        if self.call_log.is_carried:
+            last_s = max(message.sent.at_s for message in self.call_log.parents)
+            yield from self.call_log.broadcasts.possible_copies(last_s + TIME_LIMIT_S)
 
     def _repeated(self) -> Iterator[LoggedMessage]:
         """Yield what timers sent like a message that had just ended at their node."""
-        if self._broadcasts.informed:
+        if self.call_log.broadcasts.informed:
             return
         received = {(end.target, end.sent.kind): end for end in self._dead_ends}
         for (node, kind), end in received.items():
             # Neither knows a timer that was passed to `as_maintenance`.
-            if node in self._log.standing or self._has_timer({node}, inf):
-                timed = self._log.timed.get((node, kind), [])
-                first = bisect_left(timed, end.arrived_s, key=_sent_s)
-                last = bisect_left(timed, end.arrived_s + QUIET_S, key=_sent_s)
+            if node in self.log.standing or self._has_timer({node}, inf):
+                timed = self.log.timed.get((node, kind), [])
+                first = bisect_left(timed, end.arrived_s, key=sent_s)
+                last = bisect_left(timed, end.arrived_s + QUIET_S, key=sent_s)
                 yield from timed[first:last]
-
-
-def _sent_s(message: LoggedMessage) -> float:
-    return message.sent.at_s

@@ -136,12 +136,12 @@ class _Rounds:
             if any(cause_of(receipt) in log.news for receipt in message.receipts):
                 self.informing.add(payload)
         unknown = (sent for sent in messages if sent.sent.what not in self.informing)
-        self._unknown = sorted(unknown, key=_sent_s)
+        self._unknown = sorted(unknown, key=sent_s)
 
     def uninforming(self, since_s: float, until_s: float) -> list[LoggedMessage]:
         """Return the messages of a period whose payload was news to no node."""
-        first = bisect_left(self._unknown, since_s, key=_sent_s)
-        return self._unknown[first : bisect_left(self._unknown, until_s, key=_sent_s)]
+        first = bisect_left(self._unknown, since_s, key=sent_s)
+        return self._unknown[first : bisect_left(self._unknown, until_s, key=sent_s)]
 
 
 class Broadcasts:
@@ -238,7 +238,7 @@ class Broadcasts:
             copies.update(self._spreads.rounds(kind).by_payload.get(payload, ()))
         if self._is_reused:  # the id does not tell the broadcasts apart
             copies = set(filter(self._is_from_holder, copies))
-        self.copies = sorted(copies | self.firsts, key=lambda x: (_sent_s(x), x.order))
+        self.copies = sorted(copies | self.firsts, key=lambda x: (sent_s(x), x.order))
 
     def _is_from_holder(self, message: LoggedMessage) -> bool:
         informed = self.informed.get(message.source)
@@ -258,7 +258,8 @@ def _is_mark(item: Any) -> bool:
     return isinstance(item, bytes) and len(item) >= MIN_ID_BYTES
 
 
-def _sent_s(message: LoggedMessage) -> float:
+def sent_s(message: LoggedMessage) -> float:
+    """Return when a message was sent, as a key for sorting and searching."""
     return message.sent.at_s
 
 

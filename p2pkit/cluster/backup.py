@@ -12,7 +12,7 @@ import logging
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from hashlib import sha256
-from itertools import cycle, islice
+from itertools import batched, cycle
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, NamedTuple
 
@@ -337,12 +337,11 @@ def replay(
     if not nodes:
         reason = "no node is alive to take the backup: restart some first"
         raise BackupError(reason)
-    todo = iter(rewrites)
     turns = cycle(nodes)
     lost = list[str]()
     restored = 0
     reads: list[tuple[int, str, tuple[Any, ...]]] = []
-    while batch := list(islice(todo, BATCH_SIZE)):
+    for batch in batched(rewrites, BATCH_SIZE, strict=False):
         calls: list[tuple[int, RestoreCall]] = []
         for rewrite in batch:
             if isinstance(rewrite, str):

@@ -52,11 +52,8 @@ def encode_hostile(codec: Any, message: Any) -> bytes:
 
     The codec may be a user's own, around a `MsgpackCodec`.
     """
-    token = IS_DELIBERATE.set(True)
-    try:
+    with IS_DELIBERATE.set(True):
         data: bytes = codec.encode(message)
-    finally:
-        IS_DELIBERATE.reset(token)
     return data
 
 

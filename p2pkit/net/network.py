@@ -281,10 +281,6 @@ class Network:
         """The only allowed destinations; None until `confine` is called."""
         return self.gate.confined
 
-    def call_soon(self, call: Callable[..., None], *arguments: Any) -> None:
-        """Schedule a callback for the next iteration of the event loop."""
-        self.loop.call_soon(call, *arguments)
-
     def _fire_soon(self, timer: NodeTimer) -> None:
         self._due_timers.append(timer)
         self.loop.call_soon(self._fire_next)

@@ -93,9 +93,9 @@ class StreamNode(NetNode):
         there = gate.admit(to)
         if there is None or streams > MAX_STREAMS:
             self.count_drop("too many streams" if there else gate.drop_reason)
-            self.network.call_soon(refused)
+            self.network.loop.call_soon(refused)
         elif there_s is None or back_s is None:
-            self.network.call_soon(refused)
+            self.network.loop.call_soon(refused)
         elif there_s + back_s > 0:
             self.network.wheel.add(there_s + back_s, self._start_connect, there)
         else:
@@ -300,7 +300,7 @@ class StreamNode(NetNode):
         super()._on_resume()
         for stream in self.streams.values():
             stream.set_reading(True)
-        self.network.call_soon(self._drain)
+        self.network.loop.call_soon(self._drain)
 
     def _drain(self) -> None:
         while self._held_calls and self.state is NodeState.ALIVE:
@@ -505,7 +505,7 @@ class NetStream(asyncio.Protocol):
             self.is_open = self.is_delivering = False
             self._to_peer.put(None)
             if self._to_peer.held:  # the protocol does not wait for a cut to heal
-                self.node.network.call_soon(partial(self._on_payload, None))
+                self.node.network.loop.call_soon(partial(self._on_payload, None))
 
     def abort(self) -> None:
         self.is_open = self.is_delivering = False
@@ -562,7 +562,7 @@ class NetStream(asyncio.Protocol):
             self._transport.close()
             return
         if not self._unsent:
-            self.node.network.call_soon(self._flush)
+            self.node.network.loop.call_soon(self._flush)
         self._unsent.append(data)
         self._unsent_bytes += len(data)
 

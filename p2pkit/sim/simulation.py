@@ -285,9 +285,7 @@ class Simulation:
 
     def _timers(self) -> Iterator[tuple[float, NodeTimer]]:
         """Yield each timer that is set, with the time at which it is due."""
-        for due_s, _, timer, _, data in self.scheduler._heap:
-            if data is None:
-                yield due_s, timer
+        yield from self.scheduler.pending_timers()
 
     @property
     def wire_digest(self) -> int:
@@ -466,7 +464,8 @@ class Scheduler:
         node = self.listeners.get(to)
         if node is None and (node := self._node_behind_nat(sender, to)) is None:
             self.unheard += 1
-            self._report_no_listener(sender, to, data)
+            if sender in self.listeners:
+                self.listeners[sender].report_lost(to, data, "no listener")
             return
         if not node.is_listening:
             node.hold(sender, data)
@@ -492,12 +491,6 @@ class Scheduler:
         internet = self._faults.internet
         inside = internet.inbound(sender, to, self.now_s) if internet else None
         return self.listeners.get(inside or NO_ADDRESS)
-
-    def _report_no_listener(self, sender: Address, to: Address, data: bytes) -> None:
-        node = self.listeners.get(sender)
-        if node is None:
-            return
-        node.report_lost(to, data, "no listener")
 
 
 def _claim_address(

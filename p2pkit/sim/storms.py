@@ -19,11 +19,8 @@ class Storm(Exception):  # no P2PError: code that tolerates a timeout must not c
 @contextmanager
 def event_limit(max_events_hz: int) -> Iterator[None]:
     """Limit the events per virtual second of simulations created inside the block."""
-    token = _LIMIT.set(max_events_hz)
-    try:
+    with _LIMIT.set(max_events_hz):
         yield
-    finally:
-        _LIMIT.reset(token)
 
 
 class StormGuard:

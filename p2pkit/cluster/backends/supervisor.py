@@ -31,6 +31,7 @@ from typing import Any, NoReturn
 import msgspec
 
 from p2pkit.cluster.processes import keeper
+from p2pkit.cluster.processes.descriptors import detach_stdin
 from p2pkit.cluster.processes.private import NetworkRefused, enter_private_network
 from p2pkit.cluster.processes.wire import HostStartup, describe_exit
 from p2pkit.core.driver import CLUSTER_FOLDER
@@ -219,10 +220,7 @@ def raise_file_limit() -> None:
 
 def main() -> None:
     """Run as the supervisor; stdin is the control socket."""
-    control = socket.socket(fileno=os.dup(0))
-    null = os.open(os.devnull, os.O_RDONLY)
-    os.dup2(null, 0)
-    os.close(null)
+    control = socket.socket(fileno=detach_stdin())
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # the controller handles Ctrl-C
     raise_file_limit()
     keeper.adopt_orphans()  # including processes that nodes started

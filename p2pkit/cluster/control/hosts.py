@@ -151,18 +151,15 @@ class Hosts:
     def result(self, future: Future[Any], what: str, timeout_s: float) -> Any:
         """Wait for a future and return its result."""
         with self._explainer:
-            return self._result(future, what, timeout_s)
-
-    def _result(self, future: Future[Any], what: str, timeout_s: float) -> Any:
-        if not self.carrier.wait([future], timeout_s):
-            late = f"{what} has not ended after {timeout_s:g} s"
-            advice = (
-                "allow more with timeout_s, or check the trace for the peer it is "
-                "waiting for"
-            )
-            raise timeout_error(self.carrier, late, advice)
-        try:
-            return future.result()
-        except ClusterError as error:
-            self._on_error(error)
-            raise
+            if not self.carrier.wait([future], timeout_s):
+                late = f"{what} has not ended after {timeout_s:g} s"
+                advice = (
+                    "allow more with timeout_s, or check the trace for the peer it is "
+                    "waiting for"
+                )
+                raise timeout_error(self.carrier, late, advice)
+            try:
+                return future.result()
+            except ClusterError as error:
+                self._on_error(error)
+                raise

@@ -35,7 +35,6 @@ class NodeRecord:
         self.kind = kind
         self.id = self.restarts = self.pauses = 0
         self.resumed_s = 0.0  # when its latest pause ended
-        self.ending_s = 0.0  # when it was last told to stop, or killed
         self.clock_rates: dict[object, float] = {}  # by active fault, oldest first
         self.generation = 0  # how often churn has replaced it with a new node
         self.counters = Counters()  # as last read; they outlive its process

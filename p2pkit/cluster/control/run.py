@@ -410,7 +410,6 @@ class ClusterRun:
             node.mark_dead(f"{node.name} was killed")
             return
         node.require("alive", "paused")
-        node.ending_s = self.carrier.now()
         if self.hosts.stays_stuck([node]):
             self._kill_stuck(node)
             return
@@ -443,7 +442,6 @@ class ClusterRun:
     def stop(self, node: NodeRecord) -> None:
         """Stop a node gracefully; one that is stuck can only be killed."""
         node.require("alive")
-        node.ending_s = self.carrier.now()
         if self.hosts.stays_stuck([node]):
             self._kill_stuck(node)
             return
