@@ -38,6 +38,9 @@ MAX_COPIED_BYTES = 32_000_000
 MAX_GROWN_BYTES = 40_000_000
 """The same with the nodes that are added later. Any further nodes share one."""
 
+MIN_COLLECTION_BYTES = 320
+"""What a tiny collection counts, since copying it takes more time than memory."""
+
 
 class OwnSettings:
     """The settings of the nodes of one class, of which `nodes` start.
@@ -246,7 +249,8 @@ class _Snapshot(pickle.Pickler):
                 self._flat[id(value)] = copy.copy(value)
             else:
                 self._members.update(map(id, parts))
-            self.size += sys.getsizeof(self._flat.get(id(value), value))
+            size = sys.getsizeof(self._flat.get(id(value), value))
+            self.size += max(size, MIN_COLLECTION_BYTES)
             self.items += len(value)
 
     def _stays_itself(self, value: Any) -> bool:
