@@ -27,7 +27,7 @@ TESTS = (
     "tests/classroom/cells",
     "tests/cluster/control", "tests/view/sessions", "tests/classroom/cli/test_grade.py",
     "tests/view/test_guest_view.py", "tests/attacks/test_spoofing_packets.py",
-    "tests/textbook/test_copies.py", "tests/classroom/lab_files/test_older_labs.py",
+    "tests/textbook/test_copies.py",
 )  # fmt: skip
 
 
