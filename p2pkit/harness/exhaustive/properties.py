@@ -311,7 +311,7 @@ class Property:
         if before != (hidden_state([self._claim]), set(vars(view))):
             raise Unsupported(_REMEMBERS)
         if view._state_reads.is_mistaken:
-            raise Unsupported(view._state_reads.caveat)
+            raise Unsupported(view._state_reads.advice)
         below = self._tree
         key = None
         for question, answer in view._answers.items():

@@ -459,6 +459,16 @@ def test_a_property_that_was_not_checked_makes_it_inconclusive(claim, reason):
     assert reason in result.reason
 
 
+def test_reading_a_state_that_the_handle_hides_makes_it_inconclusive():
+    class Leader(Replica):
+        state = "leader"
+
+    result = explore(alone(Leader, [lambda cluster: cluster[0].state != "leader"]))
+
+    assert result.outcome == "inconclusive"
+    assert "use node.inspect()['state']" in result.reason
+
+
 SHARED = {}
 
 
