@@ -20,7 +20,7 @@ from p2pkit.systems.bitcoin.protocol import (
 from p2pkit.systems.bitcoin.protocol import messages as m
 from p2pkit.systems.bitcoin.protocol.block import genesis
 from p2pkit.systems.bitcoin.protocol.crypto import siphash
-from p2pkit.systems.bitcoin.protocol.encoding import Reader, sha256d, to_hex
+from p2pkit.systems.bitcoin.protocol.encoding import Reader, to_hex
 from p2pkit.systems.bitcoin.protocol.rules import subsidy
 from p2pkit.systems.bitcoin.protocol.wallet import Wallet, locking_script
 from p2pkit.systems.bitcoin.protocol.wire import MESSAGE_TYPES
@@ -61,17 +61,6 @@ def test_the_merkle_root_of_block_100_000_reproduces():
     root = to_hex(merkle.root([bytes.fromhex(one)[::-1] for one in txids]))
 
     assert root == "f3e94742aca4b5ef85488dc37c06c3282295ffec960994b2c0d5ac2a25a95766"
-
-
-def test_merkle_proof_verifies_only_its_own_leaf():
-    for count in range(1, 14):
-        leaves = [sha256d(bytes([n])) for n in range(count)]
-        for index, leaf in enumerate(leaves):
-            path, root = merkle.proof(leaves, index), merkle.root(leaves)
-
-            assert [
-                x for x in leaves if merkle.root_from_proof(x, index, path) == root
-            ] == [leaf]
 
 
 def test_bip_143_signatures_verify_and_segwit_covers_the_amount():

@@ -1,14 +1,13 @@
-"""Merkle trees: one hash commits to a list, and a few more prove membership.
+"""Merkle trees: one hash commits to a list.
 
-What it shows: a client with only a block's header can check that a payment is in the
-block, with log2(n) hashes from a peer that need not be trusted.
+What it shows: a block's header commits to every payment in the block, so a peer that
+changes one is found out.
 Source: Nakamoto 2008, sections 7 and 8.
 Read next: ``block.py``.
 
 >>> leaves = [sha256d(bytes([n])) for n in range(5)]
->>> path = proof(leaves, 4)
->>> len(path), root_from_proof(leaves[4], 4, path) == root(leaves)
-(3, True)
+>>> root(leaves) == root(leaves[::-1])
+False
 """
 
 from collections.abc import Sequence
@@ -31,21 +30,3 @@ def root(level: Sequence[bytes]) -> bytes:
     while len(level) > 1:
         level = parents(level)
     return level[0]
-
-
-def proof(level: Sequence[bytes], index: int) -> list[bytes]:
-    """Return the siblings on the way from a leaf up to the root."""
-    path = []
-    while len(level) > 1:
-        path.append(level[min(index ^ 1, len(level) - 1)])
-        level = parents(level)
-        index = index // 2
-    return path
-
-
-def root_from_proof(node: bytes, index: int, path: Sequence[bytes]) -> bytes:
-    """Return the Merkle root computed from a leaf and its proof's sibling hashes."""
-    for sibling in path:
-        node = sha256d(sibling + node if index % 2 else node + sibling)
-        index //= 2
-    return node
