@@ -1,6 +1,6 @@
 """The definition of a trial: what it runs and checks, as data."""
 
-from collections.abc import Iterable, Mapping, Set
+from collections.abc import Iterable, Mapping, Sequence, Set
 from functools import partial
 from operator import attrgetter, gt
 from typing import Any, NamedTuple
@@ -18,9 +18,17 @@ from p2pkit.harness.faults.mix import FaultMix
 from p2pkit.harness.faults.nemesis import Nemesis
 from p2pkit.harness.support.workload_types import Arguments, Client
 from p2pkit.harness.trials.open_loop import OpenLoopWorkload
-from p2pkit.harness.trials.recovery import Stated
+from p2pkit.harness.trials.recovery import Service, Stated
 from p2pkit.harness.trials.results import Case
-from p2pkit.harness.trials.run_record import Baseline
+from p2pkit.observe.verdict import Verdict
+
+
+class Baseline(NamedTuple):
+    """What seed 0 of a trial shows without faults and without properties."""
+
+    served: dict[str, Service]
+    wrong: Sequence[Verdict] = ()
+    undecided: Sequence[Verdict] = ()
 
 
 class Definition(NamedTuple):

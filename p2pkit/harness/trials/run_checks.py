@@ -96,7 +96,7 @@ def recovers(record: RunRecord) -> Iterator[Verdict]:
             )
             yield Verdict(recovery.CLAIM, 0, 1, detail)
             return
-        if record.is_recovery_stated:
+        if not isinstance(record.trial.recovers, bool):  # it names who must serve
             detail = (
                 f"The clients stopped calling {unserved.verb}{where}. Keep them "
                 "calling, or name only the other methods in recovers={...}."
@@ -146,7 +146,7 @@ def baseline(record: RunRecord) -> Iterator[Verdict]:
     A crash or a storm fails the run. Run seed 0 without the trial's faults, and fix
     that first.
     """
-    if not (record.faults and record.is_recovery_checked and _is_clean(record)):
+    if not (record.faults and record.trial.recovers and _is_clean(record)):
         return
     # If a node hangs without faults, the recovery check assumes that it is no server.
     for verdict in record.baseline.undecided:
@@ -172,13 +172,14 @@ def dead_tasks(record: RunRecord) -> Iterator[Verdict]:
 
     Fix the error. If it is intended, name its exact class in ``expected_errors``.
     """
-    if not asyncio_programs.is_asyncio(record.protocol):
+    protocol = record.trial.protocol
+    if not asyncio_programs.is_asyncio(protocol):
         return
     cluster = record.cluster
     errors = false_passes.task_errors(cluster.trace)
     calm_until_s = record.began_s + (record.faults[0].at_s if record.faults else inf)
     nodes = len(cluster.run.records)
-    dead = list(false_passes.dead_tasks(record.protocol, errors, nodes, calm_until_s))
+    dead = list(false_passes.dead_tasks(protocol, errors, nodes, calm_until_s))
     # A fault does not excuse a task that also dies without one.
     undecided = record.baseline.undecided
     yield from dead or (x for x in undecided for name in errors if name in x.detail)
@@ -191,12 +192,12 @@ def own_state(record: RunRecord) -> Iterator[Verdict]:
     the test shares it on purpose, pass its name in ``accept_shared``.
     """
     yield from shared_variables.changes(
-        record.protocol,
+        record.trial.protocol,
         record.cluster.run.changed_settings(),
         record.shared_before,
-        record.accept_shared,
+        record.trial.accept_shared,
     )
-    yield from record.files.verdicts(record.accept_shared)
+    yield from record.files.verdicts(record.trial.accept_shared)
 
 
 RUN_CHECKS: tuple[Callable[[RunRecord], Iterator[Verdict]], ...] = (
@@ -215,10 +216,10 @@ RUN_CHECKS: tuple[Callable[[RunRecord], Iterator[Verdict]], ...] = (
 
 def find_gaps(record: RunRecord) -> Iterator[str]:
     """Yield the planned steps that did not happen, and the checks that saw nothing."""
-    for step in record.plan:
+    for step in record.trial.plan:
         if step.at_s > record.ends_s:
             yield f"the run ended before '{step}'"
-    yield from coverage.describe_idle(record.plan, record.faults, record.struck)
+    yield from coverage.describe_idle(record.trial.plan, record.faults, record.struck)
     yield from filter(
         None, (verdict.evidence.get("gap") for verdict in record.properties)
     )
@@ -233,7 +234,9 @@ def caveats(record: RunRecord) -> Iterator[str]:
     """Yield what a pass does not cover; each text follows "In 3 of 5 seeds, "."""
     if record.has_failed_rejoin:
         yield "a node's bootstrap failed after a restart"
-    if record.is_patience_unused:
+    trial = record.trial
+    has_waiting_calls = trial.client is not None or not trial.is_repeatable
+    if trial.patience_s != 1.0 and not has_waiting_calls:
         yield "patience_s had no effect, as only generator clients wait"
     yield from _recovery_caveats(record)
 

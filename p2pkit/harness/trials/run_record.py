@@ -2,7 +2,6 @@
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from typing import Any, NamedTuple
 
 from p2pkit.cluster import Cluster
 from p2pkit.cluster.injection.schedule import Step
@@ -10,17 +9,10 @@ from p2pkit.harness.checkers import shared_variables
 from p2pkit.harness.checkers.false_passes import StateReads
 from p2pkit.harness.checkers.judging import Attempts
 from p2pkit.harness.checkers.shared_files import FileLog
-from p2pkit.harness.trials.recovery import Service, Unserved
+from p2pkit.harness.trials.definition import Baseline, Definition
+from p2pkit.harness.trials.recovery import Unserved
 from p2pkit.observe.calls import Call
 from p2pkit.observe.verdict import Verdict
-
-
-class Baseline(NamedTuple):
-    """What seed 0 of a trial shows without faults and without properties."""
-
-    served: dict[str, Service]
-    wrong: Sequence[Verdict] = ()
-    undecided: Sequence[Verdict] = ()
 
 
 @dataclass
@@ -44,14 +36,13 @@ class RunRecord:
     probes.
     """
 
-    protocol: type[Any]
+    trial: Definition
     cluster: Cluster  # its clock stands, and no check calls a node
     began_s: float
     ends_s: float
     steps: tuple[Step, ...]  # all calls and faults, also those that the run added
     faults: list[Step]  # those that were due before the end
     struck: list[Step]  # those that had an effect
-    plan: Sequence[Step]
     history: tuple[Call, ...]
     attempts: Attempts
     properties: list[Verdict]  # of the invariants and of the properties at the end
@@ -61,9 +52,5 @@ class RunRecord:
     state_reads: StateReads
     shared_before: shared_variables.Snapshot  # what all nodes share, before the run
     files: FileLog
-    accept_shared: Sequence[str]  # the shared variables that may change
-    is_recovery_checked: bool  # whether the trial asks for that
-    is_recovery_stated: bool  # whether it names the nodes that must serve
-    is_patience_unused: bool
     baseline: Baseline
     probes: ProbeResults = field(default_factory=ProbeResults)

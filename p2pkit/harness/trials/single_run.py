@@ -38,7 +38,7 @@ from p2pkit.harness.trials.clients import (
     ClosedLoopClient,
     schedule_bursts,
 )
-from p2pkit.harness.trials.definition import Definition, rng_for, sort_steps
+from p2pkit.harness.trials.definition import Baseline, Definition, rng_for, sort_steps
 from p2pkit.harness.trials.recovery_probes import Probes
 from p2pkit.harness.trials.results import Case, Played
 from p2pkit.harness.trials.run_checks import (
@@ -48,7 +48,7 @@ from p2pkit.harness.trials.run_checks import (
     find_gaps,
     gap_verdict,
 )
-from p2pkit.harness.trials.run_record import Baseline, ProbeResults, RunRecord
+from p2pkit.harness.trials.run_record import ProbeResults, RunRecord
 from p2pkit.harness.trials.state_changes import Recording
 from p2pkit.observe import Snapshot
 from p2pkit.observe.calls import Call
@@ -358,16 +358,14 @@ class Execution:
         steps = self._all_steps()
         ends_s = cluster.now() - began_s
         faults = [step for step in steps if step.do != "call" and step.at_s <= ends_s]
-        has_waiting_calls = trial.client is not None or not trial.is_repeatable
         return RunRecord(
-            protocol=trial.protocol,
+            trial=trial,
             cluster=cluster,
             began_s=began_s,
             ends_s=ends_s,
             steps=steps,
             faults=faults,
             struck=self._struck(faults),
-            plan=trial.plan,
             history=history,
             attempts=judging.count_attempts(history),
             properties=properties,
@@ -377,10 +375,6 @@ class Execution:
             state_reads=self._state_reads,
             shared_before=shared_before,
             files=self._files,
-            accept_shared=trial.accept_shared,
-            is_recovery_checked=bool(trial.recovers),
-            is_recovery_stated=not isinstance(trial.recovers, bool),
-            is_patience_unused=trial.patience_s != 1.0 and not has_waiting_calls,
             baseline=trial.baseline or Baseline({}),
         )
 

@@ -23,7 +23,6 @@ from msgspec import structs
 
 from p2pkit.cluster import Cluster
 from p2pkit.cluster.backends.external import is_external
-from p2pkit.cluster.control.run import ClusterRun
 from p2pkit.cluster.injection.schedule import Step
 from p2pkit.cluster.keywords import resolve, resolves_keywords
 from p2pkit.core import LabError, Rng
@@ -44,13 +43,12 @@ from p2pkit.harness.support.worker_processes import map_parallel
 from p2pkit.harness.support.workload_types import Arguments, Client
 from p2pkit.harness.trials import arguments, recovery, seed_checks
 from p2pkit.harness.trials.calibration import profile_protocol
-from p2pkit.harness.trials.definition import Definition
+from p2pkit.harness.trials.definition import Baseline, Definition
 from p2pkit.harness.trials.open_loop import OpenLoopWorkload
 from p2pkit.harness.trials.results import Both, Case, Played, Seeds
-from p2pkit.harness.trials.run_record import Baseline
 from p2pkit.harness.trials.seed_checks import RunSummary
 from p2pkit.harness.trials.shrinking import Reruns, Shrinker
-from p2pkit.harness.trials.single_run import Execution, calibration_run, lacks_success
+from p2pkit.harness.trials.single_run import Execution, lacks_success
 from p2pkit.observe.verdict import Verdict
 from p2pkit.pickling.packing import Packer
 
@@ -401,23 +399,15 @@ class Trial:
         return played
 
     def improvise(
-        self,
-        seed: int,
-        mix: FaultMix,
-        luck: int = 0,
-        usual_s: float | None = None,
-        probe: Callable[[ClusterRun], object] | None = None,
+        self, seed: int, mix: FaultMix, luck: int = 0, usual_s: float | None = None
     ) -> Played:
         """Run a seed with another mix of faults, or other calls and delays.
 
-        `luck` and `usual_s` are those of `Case`. With a `probe`, which is called when
-        the nodes have joined, the run has no properties and no plan.
+        `luck` and `usual_s` are those of `Case`.
         """
-        case = Case(seed, self.nodes, (), luck, usual_s)
-        if probe is None:
-            case = self._definition().draw_case(case, mix)
-            return self._run(case, mix, "virtual", watched=False)
-        return calibration_run(self._definition(), case, mix, probe)
+        empty = Case(seed, self.nodes, (), luck, usual_s)
+        case = self._definition().draw_case(empty, mix)
+        return self._run(case, mix, "virtual", watched=False)
 
     def _run(
         self,
