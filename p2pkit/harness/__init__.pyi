@@ -10,7 +10,7 @@ from .checkers import (
     monotonic_reads,
     read_your_writes,
 )
-from .contract import check_contract
+from .contract.check import check_contract
 from .faults.aims import Aim
 from .faults.disk import DiskNode
 from .faults.nemesis import Nemesis

@@ -11,6 +11,7 @@ from bisect import bisect_right
 from collections import deque
 from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
 from contextlib import suppress
+from dataclasses import dataclass, field
 from functools import partial
 from itertools import count, islice, pairwise
 from math import inf
@@ -307,33 +308,26 @@ class Model(NamedTuple):
             ]
 
 
+@dataclass
 class _Guesser:
     """Tries results for a call with an unknown outcome, in one state of a model.
 
     `observed` and `unobserved` are those of `Model._guess`.
     """
 
-    def __init__(
-        self,
-        model: Model,
-        call: Call,
-        state: Any,
-        observed: Iterable[Any],
-        unobserved: list[Call] | None,
-    ) -> None:
-        self._model = model
-        self._call = call
-        self._state = state
-        self._observed = observed
-        self._unobserved = unobserved
-        self.errors: list[Exception] = []
+    model: Model
+    call: Call
+    state: Any
+    observed: Iterable[Any]
+    unobserved: list[Call] | None
+    errors: list[Exception] = field(default_factory=list)
 
     def try_results(self, results: Iterable[Any]) -> Iterator[_NextState]:
         """Yield the state after each result that fits, and collect the `errors`."""
         for result in results:
-            call = replace(self._call, result=result)
+            call = replace(self.call, result=result)
             try:
-                if after := self._model._apply(call, self._state):
+                if after := self.model._apply(call, self.state):
                     yield after
             except _RESULT_ERRORS as error:
                 self.errors.append(error)
@@ -349,7 +343,7 @@ class _Guesser:
             chosen = list(self.try_results([choice]))
             if choice.skips > 0:  # it has skipped all values
                 break
-            if _is_stored(choice, chosen) and self._unobserved is not None:
+            if _is_stored(choice, chosen) and self.unobserved is not None:
                 chosen = list(self.fall_back())
             states += chosen
         return states
@@ -364,10 +358,10 @@ class _Guesser:
 
     def fall_back(self) -> Iterable[_NextState]:
         """Record the call and try the observed results; or else allow any state."""
-        if self._unobserved is None:
+        if self.unobserved is None:
             return [(_ANY_STATE, _ANY_STATE)]
-        self._unobserved[:] = [self._call]
-        return self.try_results(self._observed)
+        self.unobserved[:] = [self.call]
+        return self.try_results(self.observed)
 
 
 def _is_stored(wildcard: _Wildcard, states: list[_NextState]) -> bool:

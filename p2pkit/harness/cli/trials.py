@@ -22,12 +22,9 @@ from p2pkit.protocols.registry import PROTOCOLS, canonical_name, describe, load
 SEARCH_SEEDS = 10_000
 SEARCH_S = 100.0
 
-_Selection = str | list[str] | None
-"""The name or names of the trials to run; None for all."""
-
 
 def run_trials(
-    file: Path, seeds: int | None, only: _Selection, stops: bool | None = None
+    file: Path, seeds: int | None, only: list[str] | None, stops: bool | None = None
 ) -> None:
     """Run many seeds of each trial; write a report for each that does not pass.
 
@@ -74,7 +71,9 @@ def _report(file: Path, name: str, trial: Trial, played: Played, page: Path) -> 
         say(evidence.shrink_advice(again))
 
 
-def shrink_report(file: Path, only: _Selection, page: Path, within_s: float) -> None:
+def shrink_report(
+    file: Path, only: list[str] | None, page: Path, within_s: float
+) -> None:
     """Shrink the run of a report further, and replace the report."""
     if explorations.read(page):
         fail(f"{page} is the report of a search, which is not shrunk: omit --shrink")
@@ -90,7 +89,7 @@ def shrink_report(file: Path, only: _Selection, page: Path, within_s: float) -> 
     raise SystemExit(FAILED)
 
 
-def explore_trials(file: Path, only: _Selection, bounds: list[str]) -> None:
+def explore_trials(file: Path, only: list[str] | None, bounds: list[str]) -> None:
     """Search each trial within the same bounds; write a page for each violation."""
     failed = False
     keywords = dict(map(_parse_bound, bounds))
@@ -124,7 +123,7 @@ def _parse_bound(text: str) -> tuple[str, Any]:
         fail(f"cannot read --bound {text}: write it like calls=3 or duplicates=False")
 
 
-def replay_report(file: Path, only: _Selection, page: Path) -> None:
+def replay_report(file: Path, only: list[str] | None, page: Path) -> None:
     """Replay the run stored in a report."""
     if counterexample := explorations.read(page):
         trials = list(_trials_of(file, only).values())
@@ -149,7 +148,7 @@ def replay_report(file: Path, only: _Selection, page: Path) -> None:
     _exit_if_failed(not all(run.holds for run in played))
 
 
-def run_twice(file: Path, only: _Selection, seeds: int = 1) -> None:
+def run_twice(file: Path, only: list[str] | None, seeds: int = 1) -> None:
     """Run each seed in two processes, and report its first difference."""
     trials = _trials_of(file, only).values()
     verdicts = [
@@ -209,13 +208,13 @@ def _trials_in(value: Any) -> Iterator[Trial]:
             todo += items.values() if isinstance(items, dict) else items
 
 
-def _trials_of(file: Path, only: _Selection) -> dict[str, Trial]:
+def _trials_of(file: Path, only: list[str] | None) -> dict[str, Trial]:
     """Return the selected trials of a file or a registered protocol, by name."""
     variables = _variables_of(file)
     trials = {
         name: value for name, value in variables.items() if isinstance(value, Trial)
     }
-    wanted = [only] if isinstance(only, str) else (only or list(trials))
+    wanted = only or list(trials)
     selected = {name: trial for name, trial in trials.items() if name in wanted}
     if not only:
         _warn_of_nested_trials(variables, list(selected.values()))

@@ -5,9 +5,3 @@ applies one of `DISTURBANCES` while nodes go on writing and reading. It then wai
 the time that the protocol states, and checks every claim once. A protocol takes part
 through the `contracts` of its description. Read next: ``docs/contract.md``.
 """
-
-from p2pkit.harness.contract.check import check_contract
-from p2pkit.harness.contract.claims import CLAIMS, LINK
-from p2pkit.harness.contract.disturbances import DISTURBANCES, ON_SOCKETS
-
-__all__ = ["CLAIMS", "DISTURBANCES", "LINK", "ON_SOCKETS", "check_contract"]

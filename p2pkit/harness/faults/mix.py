@@ -1,12 +1,9 @@
 """The mix of faults in one run, and the profile of a protocol that scales it."""
 
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from p2pkit.harness.faults.aims import Aim
 from p2pkit.harness.faults.triggers import Signal
-
-if TYPE_CHECKING:
-    pass
 
 
 class FaultMix(NamedTuple):

@@ -5,7 +5,7 @@ from math import inf
 from numbers import Integral, Real
 from typing import Any
 
-from p2pkit.core import LabError, brief
+from p2pkit.core import LabError, validate
 
 
 def is_integer(value: Any) -> bool:
@@ -46,6 +46,4 @@ def seed_list(seeds: Any) -> list[int]:
 
 def require(is_right: bool, wanted: str, given: Any) -> None:
     """Raise a `LabError` with the expected and the given value, unless `is_right`."""
-    if not is_right:
-        reason = f"{wanted}, not {brief(given)}"
-        raise LabError(reason)
+    validate(is_right, wanted, given, LabError)

@@ -31,7 +31,7 @@ def test_failing_trial_is_shown_shrunk_to_one_step(tmp_path, capsys, monkeypatch
     monkeypatch.chdir(tmp_path)  # the report is written here
 
     with pytest.raises(SystemExit):
-        run_trials(write_trial_file(tmp_path, "assert word.number < 4"), 3, "trial")
+        run_trials(write_trial_file(tmp_path, "assert word.number < 4"), 3, ["trial"])
 
     told = capsys.readouterr().out
     assert "trial: 3 of 3 seeds fail" in told
@@ -71,7 +71,7 @@ def test_missing_file_or_trial_is_reported(tmp_path, capsys, name, said):
     file = write_trial_file(tmp_path, "pass") if name else tmp_path / "none.py"
 
     with pytest.raises(SystemExit):
-        run_trials(file, 3, name)
+        run_trials(file, 3, [name] if name else None)
 
     assert said in capsys.readouterr().err
 
@@ -84,7 +84,7 @@ def test_trial_that_checks_nothing_does_not_pass(tmp_path, capsys, monkeypatch):
     file.write_text(text)
 
     with pytest.raises(SystemExit):
-        run_trials(file, 2, "trial")
+        run_trials(file, 2, ["trial"])
 
     assert "2 of 2 seeds are inconclusive" in capsys.readouterr().out
     page = (tmp_path / "teller-trial.html").read_text()

@@ -179,7 +179,7 @@ def test_one_node_is_singular():
 def test_an_unknown_name_lists_the_trials(tmp_path, capsys):
     for file in write_trial_file(tmp_path, "pass"), type(tmp_path)("swim"):
         with pytest.raises(SystemExit):
-            run_trials(file, 1, "nope")
+            run_trials(file, 1, ["nope"])
         assert "no trial called nope: choose from trial" in capsys.readouterr().err
 
 

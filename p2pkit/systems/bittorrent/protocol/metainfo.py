@@ -12,6 +12,7 @@ Read next: ``untrusted.py`` for validation, ``messages.py`` for the peer protoco
 from bisect import bisect_right
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from hashlib import sha1, sha256
+from operator import attrgetter
 from types import MappingProxyType
 from typing import Any
 from urllib.parse import parse_qsl, quote, urlencode
@@ -127,7 +128,7 @@ class Metainfo(Struct, frozen=True):
 
     def tree(self, index: int) -> Tree:
         """Return the version 2 Merkle tree of the file that contains a piece."""
-        return self.trees[bisect_right(self.trees, index, key=_first_piece) - 1]
+        return self.trees[bisect_right(self.trees, index, key=attrgetter("first")) - 1]
 
     def piece_size(self, index: int) -> int:
         """Return the size of one piece in bytes."""
@@ -164,10 +165,6 @@ class Metainfo(Struct, frozen=True):
     def magnet(self, peers: Sequence[Address] = ()) -> str:
         """Return the magnet link, with peers that have the content."""
         return str(self.link(peers))
-
-
-def _first_piece(tree: Tree) -> int:
-    return tree.first
 
 
 def _with_roots(files: list[File], rooted: list[File]) -> tuple[File, ...]:
