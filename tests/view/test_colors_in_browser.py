@@ -109,7 +109,8 @@ def show_a_call(user):
 def check_colors(drawn):
     rows = [row for row in drawn["rows"] if not row["is_message"]]
     colors = {row["text"]: row["color"] for row in rows}
-    of_nodes = [row for row in rows if row["mark"] not in ("line", "dash", "note")]
+    of_others = "line", "dash", "note", None  # the arrow of a one-way link is text
+    of_nodes = [row for row in rows if row["mark"] not in of_others]
     explained = {color for row in of_nodes for color in row["color"].split(",")}
     categories = {node["category"] for node in drawn["nodes"]}
     for node in drawn["nodes"]:
