@@ -23,7 +23,12 @@ from typing import Any
 
 from msgspec.structs import force_setattr
 
-from p2pkit.introspection.attributes import SCALARS, form_of, unpack
+from p2pkit.introspection.attributes import (
+    SCALARS,
+    collection_attributes,
+    form_of,
+    unpack,
+)
 from p2pkit.introspection.named_values import named_values
 from p2pkit.introspection.read_only import read_only
 from p2pkit.introspection.user_code import is_library_module
@@ -298,6 +303,8 @@ class _Content(pickle.Pickler):
             if form == "object" and is_librarys:
                 # Without flags such as SciPy's ``_has_sorted_indices``
                 content = [x for x in content.items() if type(x[1]) is not bool]
+            elif isinstance(value, dict | list | set):
+                content = content, collection_attributes(value)
         return object, (), [content]
 
 

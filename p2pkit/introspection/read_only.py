@@ -41,12 +41,23 @@ class ReadOnlyDict(_ReadOnly, dict[Any, Any]):
 class ReadOnlyDefaults(ReadOnlyDict, defaultdict[Any, Any]):
     """A `defaultdict` that nodes share: reading a missing key does not add it."""
 
-    writable: list[Any]  # as for `read_only`
+    def __init__(self, original: defaultdict[Any, Any], writable: list[Any]) -> None:
+        super().__init__(original.default_factory, original)
+        self._writable = writable  # as for `read_only`
+        self._defaults: dict[Any, Any] = {}  # the factory may give another each time
 
     def __missing__(self, key: Any) -> Any:
         if self.default_factory is None:
             raise KeyError(key)
-        return read_only(self.default_factory(), {}, self.writable)
+        if key not in self._defaults:
+            self._defaults[key] = read_only(self.default_factory(), {}, self._writable)
+        return self._defaults[key]
+
+    def __or__(self, other: Any) -> Any:
+        return self.copy() | other
+
+    def __ror__(self, other: Any) -> Any:
+        return other | self.copy()
 
     def copy(self) -> Any:
         """Return an ordinary `defaultdict`."""
@@ -87,6 +98,8 @@ def read_only(value: Any, done: dict[int, Any], writable: list[Any]) -> Any:
     kind = type(value)
     if kind in SCALARS:
         return value
+    if kind in (tuple, frozenset) and SCALARS.issuperset(map(type, value)):
+        return value
     if id(value) in done:
         return done[id(value)]
     convert = partial(read_only, done=done, writable=writable)
@@ -94,8 +107,7 @@ def read_only(value: Any, done: dict[int, Any], writable: list[Any]) -> Any:
         if kind is dict:
             table = done[id(value)] = ReadOnlyDict(value)
         else:
-            table = done[id(value)] = ReadOnlyDefaults(value.default_factory, value)
-            table.writable = writable
+            table = done[id(value)] = ReadOnlyDefaults(value, writable)
         if not SCALARS.issuperset(map(type, value.values())):
             dict.update(table, {key: convert(x) for key, x in value.items()})
     elif kind is list:
@@ -107,6 +119,8 @@ def read_only(value: Any, done: dict[int, Any], writable: list[Any]) -> Any:
     elif form_of(kind) == "array" and hasattr(value, "setflags"):
         done[id(value)] = value.view()
         done[id(value)].setflags(write=False)
+        if value.dtype.hasobject:
+            writable.append(value)
     elif kind.__module__.startswith("networkx.classes.") and hasattr(kind, "add_edge"):
         graph = done[id(value)] = copy.copy(value)
         for name in sorted(_GRAPH_TABLES & vars(value).keys()):  # this resets its views

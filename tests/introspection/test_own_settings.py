@@ -3,6 +3,7 @@
 import copy
 import io
 import pickle
+import random
 import threading
 import weakref
 from array import array
@@ -196,6 +197,20 @@ def test_reading_a_missing_key_of_a_shared_defaultdict_changes_nothing(small_bud
         assert own == table | {-1: [1]}
 
 
+@pytest.mark.parametrize("factory", [tuple, int, lambda: (0, 0), random.random])
+def test_a_shared_defaultdict_keeps_a_keys_default(small_budget, factory):
+    table = defaultdict(factory, dict.fromkeys(range(2000), 1))
+    settings = OwnSettings(Store, Config(extra=table), 3)
+    shared = settings.for_node("a").extra
+
+    assert shared is settings.for_node("b").extra
+    assert shared[-1] == shared[-1]
+    assert settings.take_changes() == []
+    for merged in shared | {-2: 2}, {-2: 2} | shared:
+        assert type(merged) is defaultdict
+        assert merged == table | {-2: 2}
+
+
 def test_closing_names_a_change_by_a_node_beyond_the_copies(small_budget):
     cluster = Cluster(Counting, 2, carrier="virtual", extra=Box(0, bytearray(10_000)))
     cluster.add(3)
@@ -283,6 +298,10 @@ def set_last_date(box):
     box.items[0] = date.max
 
 
+class Ledger(dict):
+    total = 0
+
+
 class Table(Box):
     @cached_property
     def total(self):
@@ -294,6 +313,8 @@ class Table(Box):
     [
         (lambda: Counter(range(5000)), lambda x: x[-1], lambda x: x.update([1])),
         (lambda: Table(*range(5000)), lambda x: x.total, lambda x: x.items.pop()),
+        (lambda: Ledger.fromkeys(range(5000)), len, lambda x: setattr(x, "total", 1)),
+        (lambda: np.array([[], [0] * 5000], object), len, lambda x: x[0].append(1)),
         (lambda: Box(date.min, *range(5000)), vars, set_last_date),
         (lambda: Box({"a": []}.values()), vars, lambda x: x.items.append(1)),
         (lambda: ([*range(5000)],), lambda x: x[0][1], lambda x: x[0].reverse()),
