@@ -104,6 +104,7 @@ print(failed.case.seed, is_lost(lost.play(failed.case.seed)))
 
 
 @pytest.mark.thorough
+@pytest.mark.timeout(600)  # up to 300 seeds, of half a second each
 def test_the_harness_finds_the_lost_write_of_pysyncobj(tmp_path: Path) -> None:
     assert python(tmp_path, FIND_AND_FIX).split()[1:] == ["False"]
 
