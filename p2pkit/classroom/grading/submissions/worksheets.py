@@ -43,7 +43,8 @@ ZONE_STEP_S = 1800
 """Time zones differ by multiples of this."""
 
 PROMPT_S = 600
-"""A worksheet that follows the dates in a zip this closely confirms their zone."""
+"""A worksheet that follows the dates in a zip this closely confirms their zone, unless
+it lists an upload after them."""
 
 UNDATED_S = datetime(1980, 1, 2, tzinfo=UTC).timestamp()
 """A zip file dates an entry 1 January 1980 if it has no date."""
@@ -297,7 +298,9 @@ class Worksheets:
         if not sighting.worksheet_s:
             return 0.0
         lead_s = self._download_s(sighting, 0) - sighting.worksheet_s
-        if lead_s >= -PROMPT_S or self._has_own_date(sighting):
+        listed_s = unix_time(sighting.when, self.settings)
+        is_held = _is_before(listed_s, self._download_s(sighting))
+        if (is_held and lead_s >= -PROMPT_S) or self._has_own_date(sighting):
             return lead_s
         return self._latest_s(sighting, 0) - sighting.worksheet_s
 
