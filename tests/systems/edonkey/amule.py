@@ -173,11 +173,10 @@ def publishes_and_searches(lab):
     """One aMule finds the file of another through our server, and downloads it."""
     data = content(300_000)
     Amule(lab, 2, {"lecture notes.bin": data})
-    until(lambda: lab.search("notes"))
-    second = Amule(lab, 3)
+    [found] = until(lambda: lab.search("notes"))
+    second = Amule(lab, 3, wanted=[found["link"]])
     second.run("search local lecture notes")
     until(lambda: "lecture notes.bin" in second.run("results"))
-    second.run(f"add {lab.search('notes')[0]['link']}")
     second.receives("lecture notes.bin", data)
 
 
