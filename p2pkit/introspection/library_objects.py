@@ -19,7 +19,7 @@ import sys
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from enum import Enum
-from functools import lru_cache
+from functools import cached_property, lru_cache, partial
 from types import FunctionType, GenericAlias, ModuleType, UnionType
 from typing import Any
 
@@ -43,9 +43,6 @@ _CACHE_ATTRIBUTES = (
     "__annotate_func__",
 )
 """Python adds these to a class when it is used."""
-
-_held_types: dict[str, frozenset[int]] = {}
-"""By module, the ids of the types of its variables."""
 
 
 def is_global(value: Any) -> bool:
@@ -96,8 +93,7 @@ def reduce_by_name(value: Any, copy: Callable[[Any], Any]) -> tuple[Any, ...] | 
             return None
     elif not may_be_held(type(value)):
         return None
-    kind: Any = type(value)
-    place = _places(kind, len(sys.modules)).get(id(value))
+    place = _libraries().place_of(value)
     if place is None:
         return None
     return reduce_variable(value, *place, copy)
@@ -117,7 +113,7 @@ def find_collection(name: str, value: Any) -> tuple[str, str] | None:
     """Return the library that has a collection under this name, and its digest."""
     if type(value) not in (dict, list, set):
         return None
-    for module, variables in _libraries(len(sys.modules)).items():
+    for module, variables in _libraries().variables.items():
         if variables.get(name) is value:
             digest = digest_of(value, module)
             return (module, digest) if digest else None
@@ -141,30 +137,62 @@ def _is_importable_library(name: str) -> bool:
     return has_file and variables.get("__name__") == name and is_library_module(name)
 
 
-@lru_cache(maxsize=1)
-def _libraries(_module_count: int) -> dict[str, dict[str, Any]]:
-    """Return the variables of each installed module, other than p2pkit's."""
-    names = (name for name in list(sys.modules) if not name.startswith("p2pkit."))
-    return {name: variables_of(name) for name in names if _is_importable_library(name)}
+class _Libraries:
+    """The installed modules that were loaded at one time, other than p2pkit's."""
+
+    def __init__(self, modules: dict[str, ModuleType]) -> None:
+        self._count = len(modules)
+        self._newest = next(reversed(modules.values()), None)
+        self.variables = {
+            name: variables_of(name)
+            for name in modules
+            if not name.startswith("p2pkit.") and _is_importable_library(name)
+        }
+        self._places: dict[type, dict[int, tuple[str, str]]] = {}  # by type and id
+
+    def is_current(self) -> bool:
+        """Return whether no module has been imported or removed since."""
+        with suppress(RuntimeError):  # another thread is importing one
+            newest = next(reversed(sys.modules.values()))
+            return newest is self._newest and len(sys.modules) == self._count
+        return False
+
+    def place_of(self, value: Any) -> tuple[str, str] | None:
+        """Return the module and the variable that hold an object, if any do."""
+        kind = type(value)
+        if kind not in self._places:
+            self._places[kind] = self._search(kind)
+        return self._places[kind].get(id(value))
+
+    def _search(self, kind: type) -> dict[int, tuple[str, str]]:
+        # A module enters `sys.modules` after those that it imports, so the first one
+        # that has an object is the one that made it.
+        places: dict[int, tuple[str, str]] = {}
+        for module, variables in self.variables.items():
+            if id(kind) in self._held_types[module]:
+                for name, value in list(variables.items()):
+                    if type(value) is kind:
+                        places.setdefault(id(value), (module, name))
+        return places
+
+    @cached_property
+    def _held_types(self) -> dict[str, frozenset[int]]:
+        """By module, the ids of the types of its variables."""
+        return {
+            module: frozenset(map(id, map(type, list(variables.values()))))
+            for module, variables in self.variables.items()
+        }
 
 
-@lru_cache(maxsize=256)
-def _places(kind: type, module_count: int) -> dict[int, tuple[str, str]]:
-    """Return the module and variable of each object of a type in a library, by its id.
+_loaded = _Libraries({})
 
-    A module enters ``sys.modules`` after those that it imports, so the first one that
-    has an object is the one that made it.
-    """
-    places: dict[int, tuple[str, str]] = {}
-    for module, variables in _libraries(module_count).items():
-        if module not in _held_types:
-            values = list(variables.values())
-            _held_types[module] = frozenset(map(id, map(type, values)))
-        if id(kind) in _held_types[module]:
-            for name, value in list(variables.items()):
-                if type(value) is kind:
-                    places.setdefault(id(value), (module, name))
-    return places
+
+def _libraries() -> _Libraries:
+    """Return the installed modules that are loaded now."""
+    global _loaded
+    if not _loaded.is_current():
+        _loaded = _Libraries(sys.modules.copy())
+    return _loaded
 
 
 # Comparing an object with that of another process.
@@ -241,6 +269,8 @@ def _parts(value: Any) -> list[Any]:
         return [value.__func__]
     if isinstance(value, property):
         return [value.fget, value.fset]
+    if kind is partial:  # its pickle shows whether its `__dict__` was ever read
+        return [value.func, value.args, value.keywords, vars(value)]
     reducer = copyreg.dispatch_table.get(kind)
     try:
         reduced = reducer(value) if reducer else value.__reduce_ex__(4)

@@ -6,7 +6,6 @@ import sys
 import pytest
 
 from p2pkit import Cluster
-from p2pkit.introspection import library_objects
 
 PEER = """
 from p2pkit.core import Message, MsgpackCodec, Protocol
@@ -43,7 +42,6 @@ def load(tmp_path, monkeypatch):
     for name in list(sys.modules):
         if name.partition(".")[0] in ("mine", "mine_pb2", "tools", "late", "tinylib"):
             del sys.modules[name]
-    library_objects._libraries.cache_clear()  # it expects that modules stay
 
 
 def answer_of(mine, *args):

@@ -1,13 +1,16 @@
 """An object that an installed module holds stays itself, unless the user edits it."""
 
 import dataclasses
+import functools
 import importlib
 import sys
+from types import ModuleType
 
 import pytest
 
 from p2pkit import Cluster
 from p2pkit.observe.values import copied
+from p2pkit.pickling.packing import pack, unpack
 
 LIBRARY = """
 import collections, dataclasses, enum, functools, types
@@ -185,3 +188,39 @@ def test_sentinels_of_a_module_outside_site_packages_stay_themselves(
 
     assert {"BARE", "NAMED", "Shadowed", "Info", "Color", "Made"}.isdisjoint(copies)
     assert edited == ("edited", [7], {"a": 1, "b": 2}, 5, 3, "hello h")
+
+
+def sent(value):
+    return unpack(pack(value))
+
+
+def test_a_library_is_found_that_takes_the_place_of_a_removed_module(
+    request, monkeypatch
+):
+    monkeypatch.setitem(sys.modules, "removed", ModuleType("removed"))
+    sent(functools.partial(int))  # imports all that it needs
+    sent(functools.partial(int))
+    del sys.modules["removed"]
+
+    cell = request.getfixturevalue("cell")
+
+    assert sent(cell["parse_hex"]) is cell["parse_hex"]
+
+
+def test_a_library_is_found_after_it_is_imported_again(cell):
+    name = cell["tinylib"].__name__
+    sent([cell["NAMED"], cell["parse_hex"]])
+    del sys.modules[name]
+
+    again = importlib.import_module(name)
+
+    assert sent(again.NAMED) is again.NAMED
+    assert sent(again.parse_hex) is again.parse_hex
+
+
+@pytest.mark.sockets
+def test_a_look_at_a_partials_attributes_is_no_edit(cell):
+    assert vars(cell["parse_hex"]) == {}  # Python makes this dict on demand
+
+    with Cluster(cell["Peer"], 1) as cluster:
+        assert cluster[0].copies() == []
