@@ -271,7 +271,11 @@ def _parts(value: Any) -> list[Any]:
         return [value.fget, value.fset]
     if kind is partial:  # its pickle shows whether its `__dict__` was ever read
         return [value.func, value.args, value.keywords, vars(value)]
-    reducer = copyreg.dispatch_table.get(kind)
+    return _pickled_parts(value)
+
+
+def _pickled_parts(value: Any) -> list[Any]:
+    reducer = copyreg.dispatch_table.get(type(value))
     try:
         reduced = reducer(value) if reducer else value.__reduce_ex__(4)
     except TypeError:  # a descriptor or a lock
