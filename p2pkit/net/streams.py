@@ -521,15 +521,16 @@ class NetStream(asyncio.Protocol):
             sock = transport.get_extra_info("socket")
             count.stream_sent -= transport.get_write_buffer_size()
             count.stream_sent -= stream_bytes(sock, SIOCOUTQNSD)
-            count.stream_received += stream_bytes(sock, SIOCINQ)
         return count
 
     def _byte_counts(self) -> WireCount:
-        """Return the bytes written and read: the totals if the stream ends cleanly."""
+        """Return the bytes written and arrived: the totals after a clean close."""
         sent = self._written
-        read = self._read
+        arrived = self._read
+        if self._transport is not None and not self._is_broken:
+            arrived += stream_bytes(self._transport.get_extra_info("socket"), SIOCINQ)
         broken = int(self._is_broken)
-        return WireCount(stream_sent=sent, stream_received=read, broken=broken)
+        return WireCount(stream_sent=sent, stream_received=arrived, broken=broken)
 
     def set_reading(self, is_reading: bool) -> None:
         """Resume or pause reading; while paused, data stays in the kernel."""

@@ -198,6 +198,20 @@ def test_closed_stream_is_still_counted(bench):
     assert two.wire_count().broken == 0
 
 
+def test_bytes_that_a_closed_stream_never_read_count_as_arrived(bench):
+    one, two = connected(bench, Talker)
+    [stream] = two.streams.values()
+    stream.set_reading(False)
+    one.protocol.say(two.me.address, 1, b"x" * 100)
+    assert bench.until(lambda: two.wire_count().stream_received > 100)
+
+    stream.close()
+    assert bench.until(stream.closed.is_set)
+
+    assert two.protocol.heard == []
+    assert two.wire_count().stream_received == one.wire_count().stream_sent
+
+
 def test_datagrams_and_stream_bytes_are_counted_separately(bench):
     one, two = bench.add("n00", SpeakerOfBoth), bench.add("n01", SpeakerOfBoth)
 
