@@ -14,7 +14,7 @@ from p2pkit.classroom.grading.overrides import Override
 from p2pkit.classroom.grading.running.grader import checks_digest
 from p2pkit.classroom.grading.submissions.choosing import Guess, History
 from p2pkit.classroom.grading.submissions.ledger import Ledger
-from p2pkit.classroom.grading.submissions.register import DRAFT
+from p2pkit.classroom.grading.submissions.statuses import DRAFT
 from p2pkit.classroom.lab_files.release import Course
 
 

@@ -3,6 +3,6 @@
 - Reading a download: ``downloads``, ``platforms``, ``finding``, ``untouched``.
 - Identifying students: ``register``, ``owners``.
 - Keeping attempts: ``attempts``, ``ledger``, ``migration``.
-- Dating them: ``times``, ``worksheets``, ``extensions``.
+- Dating them: ``times``, ``worksheets``, ``statuses``, ``extensions``.
 - Choosing one: ``assignments``, ``spares``, ``choosing``.
 """

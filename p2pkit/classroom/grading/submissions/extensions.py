@@ -11,7 +11,7 @@ from msgspec import structs
 
 from p2pkit.classroom.grading.settings import Settings
 from p2pkit.classroom.grading.submissions.platforms import parse_time
-from p2pkit.classroom.grading.submissions.register import SECONDS_LATE, STATUS
+from p2pkit.classroom.grading.submissions.statuses import SECONDS_LATE, STATUS
 from p2pkit.classroom.grading.submissions.times import unix_time
 from p2pkit.classroom.lab_files.rosters import Roster, participant_in
 from p2pkit.classroom.lab_files.tables import plain_words

@@ -6,7 +6,8 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 
-from p2pkit.classroom.grading.submissions.platforms import Label, parse_time
+from p2pkit.classroom.grading.submissions.platforms import Label
+from p2pkit.classroom.grading.submissions.statuses import STATUS, listed_time
 from p2pkit.classroom.lab_files.rosters import (
     ID_HEADINGS,
     MAIL_HEADINGS,
@@ -41,20 +42,6 @@ FAMILY_NAMES = plain_words(
     """
 )
 GROUPS = plain_words("group groups groupname team gruppe gruppen groupe grupo groep")
-SUBMITTED = plain_words("lastmodifiedsubmission zuletztgeandertabgabe")
-STATUS = plain_words("status")
-
-NO_SUBMISSION = re.compile(r"No submission|Keine Abgabe")
-"""How Moodle's status begins if nothing was submitted, or the work was removed."""
-
-DRAFT = re.compile(r"(^| - )(Draft|Entwurf)")
-"""How it begins if the student has uploaded a file, but has not submitted it."""
-
-UNKNOWN_STATUS = re.compile(r"(?!.*(Submitted|Zur Bewertung|Abgegeben)).+")
-"""A status that does not say, in words that we read, that the work was submitted."""
-
-SECONDS_LATE = re.compile(r" - (?:\d+ \S+ )?(\d+) (?:sec|Sek)")
-"""The seconds that the listed time lacks, since Moodle's due dates have none."""
 
 MOODLE_DROPS = str.maketrans("_", " ", "&<>\"`|':\\/")
 """How Moodle rewrites a name for a file."""
@@ -111,7 +98,7 @@ class Register:
                         self._index[f"moodle {slug}", number].add(student.id)
                     if group := table.cell(student, GROUPS):
                         self._groups[slug].setdefault(group, set()).add(student.id)
-                    self._times[slug, student.id] = _submitted(table, student)
+                    self._times[slug, student.id] = listed_time(table, student)
                     self._statuses[slug, student.id] = table.cell(student, STATUS)
         self._kinds = {kind for kind, _ in self._index}
         self._listed = {key.rpartition("/")[2] for key in self.names} | {*self.names}
@@ -347,15 +334,6 @@ class Register:
             yield "name", " ".join(sorted(words))
             for cut in range(len(words)):  # Canvas writes "lastfirst"
                 yield "squeezed", "".join(words[cut:] + words[:cut])
-
-
-def _submitted(table: Roster, student: Student) -> str:
-    """Return the time of a submission in Moodle's worksheet; "-" if there is none."""
-    status = table.cell(student, STATUS)
-    text = "-" if NO_SUBMISSION.match(status) else table.cell(student, SUBMITTED)
-    if (late := SECONDS_LATE.search(status)) and (when := parse_time(text)):
-        return str(when.replace(second=int(late[1]) % 60))
-    return text
 
 
 def full_name(table: Roster, student: Student) -> str:

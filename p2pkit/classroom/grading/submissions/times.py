@@ -13,7 +13,7 @@ from typing import NamedTuple
 from p2pkit.classroom.grading.settings import Settings
 from p2pkit.classroom.grading.submissions.attempts import Attempt, Sighting
 from p2pkit.classroom.grading.submissions.platforms import parse_time
-from p2pkit.classroom.grading.submissions.register import DRAFT, UNKNOWN_STATUS
+from p2pkit.classroom.grading.submissions.statuses import DRAFT, UNKNOWN_STATUS
 
 MAX_ZONE_OFFSET_S = 14 * 3600
 """How far the date of a zip's entry, which has no zone, may be off."""
