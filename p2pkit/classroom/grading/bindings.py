@@ -10,6 +10,7 @@ from p2pkit.classroom.grading.gradebook import Grade, Lapse
 from p2pkit.classroom.grading.overrides import EVERY_ATTEMPT, Override, Overrides
 from p2pkit.classroom.grading.submissions.attempts import Attempt
 from p2pkit.classroom.grading.submissions.choosing import Chooser, History
+from p2pkit.classroom.grading.submissions.spares import Substance, substance
 from p2pkit.core import LabError
 
 Key = tuple[str, str]
@@ -19,11 +20,14 @@ NO_HISTORY = History((), None)
 
 WAITS = "waits until it is decided which attempt counts"
 
+REPLACED = "is for another attempt, and another row sets the same value"
+
 
 class Bindings:
     """The teacher's overrides, and the files that they were made for.
 
     `made_for` has the hashes of those files by `Override.key`; it gains the new rows.
+    A hash is repeated for each of the `_detours` that were known then.
     """
 
     def __init__(
@@ -38,6 +42,7 @@ class Bindings:
             now = tuple(
                 candidate.content for candidate in self._history(key).candidates
             )
+            now *= 1 + self._detours(key)
             for name in (row.key(*key) for row in of_grade):
                 self.made_for[name] = made_for.get(name, now)
 
@@ -75,11 +80,16 @@ class Bindings:
         history = self.chooser.histories.get(key)
         if history is None:
             return
-        yield from self.on_resubmission(grade, is_certain=False)
         rows = self._applied(grade)
         for row in rows:
+            made_for = self.made_for[row.key(*key)]
+            if not made_for and self._passed_to_resubmission(row, key):
+                yield (
+                    f"the override ({row}) applies to a resubmission; confirm it with "
+                    f"the attempt {attempt}, or remove it"
+                )
             is_waiver = row.late_days is not None and row.attempt != EVERY_ATTEMPT
-            if is_waiver and self._was_submitted_again(key):
+            if is_waiver and self._detours(key) > len(made_for) - len({*made_for}):
                 yield (
                     f"the override ({row}) applies to a file that was replaced and "
                     "submitted again; remove it, or set its attempt to all"
@@ -94,19 +104,15 @@ class Bindings:
                     f"{attempt or EVERY_ATTEMPT}"
                 )
 
-    def on_resubmission(self, grade: Grade, *, is_certain: bool) -> Iterator[str]:
-        """Yield the rows that apply to a resubmission without naming it.
-
-        That is certain for those that were added while the resubmission counted.
-        """
+    def on_resubmission(self, grade: Grade) -> Iterator[str]:
+        """Yield which points were entered while a resubmission counted."""
         key = grade.entry.key
+        attempt = grade.entry.attempt
         for row in self._applied(grade):
-            was_bound = bool(self.made_for[row.key(*key)])
-            if was_bound == is_certain and self._passed_to_resubmission(row, key):
-                yield (
-                    f"the override ({row}) applies to a resubmission; confirm it with "
-                    f"the attempt {grade.entry.attempt}, or remove it"
-                )
+            has_points = row.points is not None or row.adjust
+            is_bound = bool(self.made_for[row.key(*key)])
+            if has_points and is_bound and self._passed_to_resubmission(row, key):
+                yield f"the override ({row}) applies to the resubmission {attempt}"
 
     def _applied(self, grade: Grade) -> list[Override]:
         lapsed = [lapse.row for lapse in grade.lapsed]
@@ -122,21 +128,19 @@ class Bindings:
             return True
         # A row from before any attempt may be for an ignored or a partner's file.
         oldest = self._first(self._work_of_team(key)) or [content]
-        return not self.made_for[row.key(*key)] and content not in oldest
+        return content not in oldest
 
-    def _was_submitted_again(self, key: Key) -> bool:
-        """Return whether the team replaced the file that counts, and returned to it."""
+    def _detours(self, key: Key) -> int:
+        """Return how many uploads the team made between two of the file that counts."""
         counts = self._history(key).counts
         if not counts:
-            return False
-        work = self._work_of_team(key)
-        uploads = [
-            upload for attempt in work for upload in self.chooser.uploads[attempt.id]
-        ]
+            return 0
+        ids = {attempt.id for attempt in self._work_of_team(key)}
+        uploads = [upload for id_ in ids for upload in self.chooser.uploads[id_]]
         same = [
             upload for upload in uploads if upload.attempt.content == counts.content
         ]
-        return any(
+        return sum(
             any(upload.precedes(other) for upload in same)
             and any(map(other.precedes, same))
             for other in uploads
@@ -166,8 +170,7 @@ class Bindings:
                 if not self._other_attempt(candidate, key)
             ]
             if any(map(row.clashes, [*rows[index + 1 :], *current])):
-                why = f"is for {other}, and another row sets the same value"
-                return Lapse(row, why)
+                return Lapse(row, REPLACED)
             return Lapse(row, f"was made for {other}", is_movable=True)
         if history.attempts and not history.counts and not row.is_final:
             return Lapse(row, WAITS)
@@ -185,7 +188,12 @@ class Bindings:
             made_for = {contents.get(row.attempt, row.attempt)}
         if not made_for or row.attempt == EVERY_ATTEMPT:
             return ""
-        if made_for & {candidate.content for candidate in history.candidates}:
+        current = [*history.candidates]
+        if history.counts and history.counts.is_untouched:  # it brings no new work
+            current += (
+                other for other in attempts if substance(other) is Substance.PICTURE
+            )
+        if made_for & {attempt.content for attempt in current}:
             return ""
         if made_for & {*contents.values()}:
             return "another attempt"

@@ -111,7 +111,7 @@ def test_a_late_return_to_a_replaced_file_is_late(term: Term, between, points) -
 def test_a_dropped_late_mark_withholds_the_grade(term: Term, first: str) -> None:
     term.accept("attempt")
     term.grade(upload(term, first, 80))
-    assert "only some downloads" in term.grade(upload(term, "lada_11_500_", 80))
+    assert "enter late_days" in term.grade(upload(term, "lada_11_500_", 80))
     assert term.points() == {"ada": None}
 
     term.write("course.toml", ROSTER)

@@ -7,7 +7,7 @@ from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from p2pkit.classroom.grading.bindings import NO_HISTORY, WAITS
+from p2pkit.classroom.grading.bindings import NO_HISTORY, REPLACED, WAITS
 from p2pkit.classroom.grading.folder import GradesFolder
 from p2pkit.classroom.grading.gradebook import Grade
 from p2pkit.classroom.grading.overrides import Override
@@ -213,7 +213,10 @@ class _LabReport:
         """Yield what the teacher has decided about one grade."""
         for doubt in grade.accepted:
             yield f'{doubt.why}; "{doubt.reason}" is accepted, so the points stand'
-        yield from self.folder.bindings.on_resubmission(grade, is_certain=True)
+        yield from self.folder.bindings.on_resubmission(grade)
+        for row, why, _ in grade.lapsed:
+            if why == REPLACED:
+                yield f"not applied: the override ({row}) {why}"
 
     def _absences(self) -> _Lists:
         roster = self.folder.register.roster
@@ -289,7 +292,7 @@ class _LabReport:
             if is_movable:
                 attempt = grade.entry.attempt or "all"
                 yield f"{line}; to apply it, set its attempt to {attempt}"
-            elif why != WAITS:
+            elif why not in (WAITS, REPLACED):
                 yield line
 
     def _detail(self, student: str, cause: str) -> str:

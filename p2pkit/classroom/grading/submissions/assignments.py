@@ -7,7 +7,7 @@ that share an upload are of one assignment, so one answer holds for them all.
 """
 
 import re
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from functools import cached_property
 from itertools import combinations
@@ -21,8 +21,10 @@ from p2pkit.classroom.grading.submissions.spares import first_by_name
 from p2pkit.classroom.grading.submissions.times import upload_number
 from p2pkit.classroom.lab_files.tables import plain_word
 
+_File = tuple[Attempt, Sighting]
+
 MIXED = (
-    "{} holds notebooks of {}, so {}; name the lab of its "
+    "{} holds notebooks of {}, so their grades are withheld; name the lab of its "
     "assignment: grade it with --assignment LAB"
 )
 
@@ -30,6 +32,9 @@ RIVALS = (
     "{} and {} may be from different assignments, although both hold {}; name the lab "
     "of each: grade it with --assignment LAB"
 )
+
+MAX_STRAY_SHARE = 0.1
+"""The share of submitters with another lab that is taken for their own mistake."""
 
 
 class Assignments:
@@ -45,7 +50,7 @@ class Assignments:
         self.downloads = downloads
         self.register = register
         self.settings = settings
-        self._files: dict[str, list[tuple[Attempt, Sighting]]] = defaultdict(list)
+        self._files: dict[str, list[_File]] = defaultdict(list)
         for attempt in first_by_name(attempts):
             for sighting in attempt.sightings:
                 if sighting.download in downloads:
@@ -55,11 +60,15 @@ class Assignments:
             attempt.id: {sighting.download for sighting in attempt.sightings}
             for attempt in attempts
         }
-        self._worked = _labs_with_work(attempts)
+        self._notebooks: dict[str, list[_File]] = defaultdict(list)  # with the spares
+        for attempt in (attempt for attempt in attempts if not attempt.is_unread):
+            for sighting in attempt.sightings:
+                self._notebooks[sighting.download].append((attempt, sighting))
         uploads = {id_: self._uploads(id_) for id_ in self._files}
         stated = {id_: self._stated_labs(id_) for id_ in self._files}
         self._labs: dict[str, set[str]] = {}  # by download; empty if it is not evident
         self._mixed: dict[str, str] = {}  # by download, the question for the teacher
+        self._contested: set[str] = set()  # those with over `MAX_STRAY_SHARE`
         self._confirmed: set[str] = set()  # the downloads whose labs were stated
         for id_ in self._files:
             same = [
@@ -111,13 +120,7 @@ class Assignments:
     def questions_on(self, attempts: Iterable[Attempt]) -> list[str]:
         """Return the questions about these attempts' downloads of an unknown lab."""
         ids = {id_ for attempt in attempts for id_ in self._downloads_of[attempt.id]}
-        return sorted(
-            {
-                self._mixed[id_]
-                for id_ in ids & self._mixed.keys()
-                if not self._labs[id_]
-            }
-        )
+        return sorted({self._mixed[id_] for id_ in ids & self._mixed.keys()})
 
     def rivalry(self, counts: Attempt, others: Iterable[Attempt]) -> str:
         """Return a question if the attempt may replace another assignment's attempt."""
@@ -158,31 +161,24 @@ class Assignments:
         return labs
 
     def _evident_labs(self, id_: str, same: list[str]) -> set[str]:
-        """Return the lab of an assignment's downloads; ask if they hold several."""
+        """Return the lab of an assignment's downloads; ask if it is not evident."""
         if any(other in self._old for other in same):
             return self._old.labs(same)
         downloads = (self.downloads[other] for other in same)
         fullest = max(
             downloads, key=lambda download: (len(download.holds), download.name)
         )
-        worked = set[str]().union(*(self._worked[other] for other in same))
-        if len(labs := worked & {*fullest.holds} or {*fullest.holds}) == 1:
-            return labs
-        submitters = defaultdict(set)
-        for attempt, sighting in (
-            file for other in same for file in self._files[other]
-        ):
-            submitters[attempt.lab].add(sighting.label.text)
-        half = len(set[str]().union(*submitters.values())) / 2
-        common = [slug for slug in submitters if len(submitters[slug]) > half]
-        is_evident = len(common) == 1
-        effect = (
-            f"only {common[0]} is graded" if is_evident else "their grades are withheld"
+        labs = _labs_by_submitter(
+            file for other in same for file in self._notebooks[other]
         )
-        self._mixed[id_] = MIXED.format(
-            fullest.name, " and ".join(fullest.holds), effect
-        )
-        return {*common} if is_evident else set()
+        votes = Counter(slug for slugs in labs for slug in slugs)
+        common = {slug for slug in votes if votes[slug] > len(labs) / 2}
+        if len(evident := common or {*fullest.holds}) > 1:
+            self._mixed[id_] = MIXED.format(fullest.name, " and ".join(fullest.holds))
+            return set()
+        if sum(map(evident.isdisjoint, labs)) > MAX_STRAY_SHARE * len(labs):
+            self._contested.add(id_)
+        return evident
 
     def _uploads(self, id_: str) -> set[tuple[str, str]]:
         """Return a download's uploads whose names are specific to one assignment."""
@@ -195,7 +191,7 @@ class Assignments:
         }
 
     def _rivalry(self, download: str, other: str) -> str:
-        """Return a question if two downloads of a lab cannot be of one assignment."""
+        """Return a question if two downloads of a lab may be of two assignments."""
         labs = self._labs[download] & self._labs[other]
         if not labs or {download, other} <= self._confirmed:
             return ""
@@ -204,10 +200,34 @@ class Assignments:
             ours & entries and theirs & entries for entries in self._entries.values()
         ):
             return ""  # they share an upload, or a third download has one of each
-        if not _are_unrelated(self._files[download], self._files[other]):
+        if not self._are_unrelated(download, other):
             return ""
         names = sorted(self.downloads[id_].name for id_ in (download, other))
         return RIVALS.format(*names, " and ".join(sorted(labs)))
+
+    def _are_unrelated(self, *downloads: str) -> bool:
+        """Return whether two downloads without a common upload are of two assignments.
+
+        Blackboard and Brightspace name the assignment. Elsewhere a later download has
+        all submitters of an earlier one, and nearly all have sent its lab. Moodle's
+        numbers differ between assignments, so its attempts are never compared across
+        them.
+        """
+        files = self._files
+
+        def age(id_: str) -> tuple[int, str]:
+            return max((upload_number(seen), seen.dated) for _, seen in files[id_])
+
+        earlier, later = sorted(downloads, key=age)
+        first, second = files[earlier][0][1].label, files[later][0][1].label
+        if first.platform != second.platform or first.platform == "moodle":
+            return False
+        if first.platform == "brightspace":
+            return re.split(r"\D", first.text)[1] != re.split(r"\D", second.text)[1]
+        if first.platform == "blackboard":
+            return {*titles(first)}.isdisjoint(titles(second))
+        missing = _submitters(files[earlier]) - _submitters(files[later])
+        return bool(missing) or later in self._contested
 
 
 def titles(label: Label) -> list[str]:
@@ -215,39 +235,17 @@ def titles(label: Label) -> list[str]:
     return [plain_word(label.text.removesuffix(login)) for login in label.logins]
 
 
-def _are_unrelated(*downloads: list[tuple[Attempt, Sighting]]) -> bool:
-    """Return whether two downloads without a common upload are of two assignments.
-
-    Blackboard and Brightspace name the assignment. Elsewhere a later download has all
-    submitters of an earlier one. Moodle's numbers differ between assignments, so its
-    attempts are never compared across them.
-    """
-
-    def age(files: list[tuple[Attempt, Sighting]]) -> tuple[int, str]:
-        return max((upload_number(sighting), sighting.dated) for _, sighting in files)
-
-    earlier, later = sorted(downloads, key=age)
-    first, second = earlier[0][1].label, later[0][1].label
-    if first.platform != second.platform or first.platform == "moodle":
-        return False
-    if first.platform == "brightspace":
-        return re.split(r"\D", first.text)[1] != re.split(r"\D", second.text)[1]
-    if first.platform == "blackboard":
-        return {*titles(first)}.isdisjoint(titles(second))
-    return bool(_submitters(earlier) - _submitters(later))
+def _labs_by_submitter(files: Iterable[_File]) -> list[set[str]]:
+    """Return the labs of each submitter's work, or else those of her blank handouts."""
+    worked = defaultdict(set)
+    blank = defaultdict(set)
+    for attempt, sighting in files:
+        labs = blank if attempt.is_untouched else worked
+        labs[sighting.label.text].add(attempt.lab)
+    return [*(blank | worked).values()]
 
 
-def _labs_with_work(attempts: Sequence[Attempt]) -> dict[str, set[str]]:
-    """Return, by download, the labs of which it has more than the blank handout."""
-    labs = defaultdict(set)
-    for attempt in attempts:
-        if not attempt.is_untouched:
-            for sighting in attempt.sightings:
-                labs[sighting.download].add(attempt.lab)
-    return labs
-
-
-def _submitters(files: list[tuple[Attempt, Sighting]]) -> set[object]:
+def _submitters(files: list[_File]) -> set[object]:
     return {
         submitter
         for _, sighting in files

@@ -18,15 +18,14 @@ from msgspec import structs
 from p2pkit.classroom.grading.notebooks import Submission
 from p2pkit.classroom.grading.settings import Pairs, Settings
 from p2pkit.classroom.grading.submissions.assignments import Assignments
-from p2pkit.classroom.grading.submissions.attempts import (
-    Attempt,
-    Download,
-    Substance,
-    ignored_ids,
-)
+from p2pkit.classroom.grading.submissions.attempts import Attempt, Download, ignored_ids
 from p2pkit.classroom.grading.submissions.owners import Owners
 from p2pkit.classroom.grading.submissions.register import Register, key_of
-from p2pkit.classroom.grading.submissions.spares import split_spares
+from p2pkit.classroom.grading.submissions.spares import (
+    Substance,
+    split_spares,
+    substance,
+)
 from p2pkit.classroom.grading.submissions.times import (
     UNKNOWN,
     Interval,
@@ -321,9 +320,9 @@ class Chooser:
         if _have_different_files(candidates):
             return _undecided(pool, candidates, self._why_undecided(pool, candidates))
         counts = candidates[-1]
-        rivalry = self.assignments.rivalry(counts, pool.competing)
+        rivalry = self.assignments.rivalry(counts, _with_work(pool.eligible))
         if rivalry:
-            return _undecided(pool, pool.competing, rivalry)
+            return _undecided(pool, _with_work(pool.eligible), rivalry)
         if student in map(self.spelling, counts.disputed):
             return _undecided(pool, candidates, DISPUTED)
         evidence = self._evidence(student, counts.lab)
@@ -421,7 +420,7 @@ class Chooser:
                 text = f"{counts.path.name} {Guess.BEFORE_PDF.value} {other.path.name}"
                 yield Assumption(text, Guess.BEFORE_PDF)
         yield from map(Assumption, self._objections(counts, compared, others))
-        yield from map(Assumption, self._other_uploads(counts))
+        yield from map(Assumption, self._later_strays(counts))
 
     def _objections(
         self, counts: Attempt, compared: list[Attempt], others: list[Attempt]
@@ -444,15 +443,13 @@ class Chooser:
         exported = self._export_date(counts)
         if exported and any(map(self._export_date, rivals)):
             yield "exports with the same date differ; the latest submission counts"
-        if counts.label.people and exported < self._exported[counts.lab]:
+        is_dropped = counts.label.people and exported < self._exported[counts.lab]
+        if is_dropped and not counts.is_untouched:
             yield "it counts although Gradescope's newest export does not have it"
 
-    def _other_uploads(self, counts: Attempt) -> Iterator[str]:
-        """Yield what a download says against the upload that counts."""
+    def _later_strays(self, counts: Attempt) -> Iterator[str]:
+        """Yield the notebooks of other labs that followed the upload that counts."""
         last = self._last(counts)
-        same = [seen for seen in counts.sightings if upload_number(seen) == last.number]
-        if last.is_late and not all(seen.label.is_late for seen in same):
-            yield "only some downloads mark it LATE, so it is late without late_days"
         for stray in self._strays[counts.lab]:
             is_theirs = not {*stray.students}.isdisjoint(counts.students)
             if is_theirs and _came_after(self._last(stray), last):
@@ -507,7 +504,7 @@ class Chooser:
         counts = history.counts
         if counts is None or counts.id in self.settings.attempts:
             return Substance.WORK
-        return counts.substance
+        return substance(counts)
 
     def _unassign(self, attempt: Attempt, why: str) -> None:
         self.open_labs.add(attempt.lab)
@@ -621,8 +618,8 @@ def _highest[T](items: list[T], key: Callable[[T], Any]) -> list[T]:
 
 
 def _with_work(attempts: list[Attempt]) -> list[Attempt]:
-    """Return the attempts with work; without any, the attachments or the handouts."""
-    return _highest(attempts, lambda attempt: attempt.substance)
+    """Return the attempts with work; without any, those that come closest."""
+    return _highest(attempts, substance)
 
 
 def _own_first(attempts: list[Attempt]) -> list[Attempt]:

@@ -27,7 +27,6 @@ from p2pkit.classroom.grading.notebooks import (
 )
 from p2pkit.classroom.grading.settings import Platform, Settings
 from p2pkit.classroom.grading.submissions.attempts import (
-    ATTACHMENTS,
     Attempt,
     Download,
     Sighting,
@@ -48,6 +47,7 @@ from p2pkit.classroom.grading.submissions.platforms import METADATA, Label, labe
 from p2pkit.classroom.grading.submissions.register import Register, Unassigned, names_in
 from p2pkit.classroom.grading.submissions.spares import (
     COPY,
+    Substance,
     first_by_name,
     name_rank,
     preference,
@@ -539,8 +539,7 @@ class Collection:
 
 
 def _precedence(candidate: _Candidate) -> tuple[object, ...]:
-    is_attachment = candidate.file.suffix.lower() in ATTACHMENTS
-    return not candidate.is_unread, not is_attachment, candidate.rank
+    return not candidate.is_unread, Substance.by_ending(candidate.file), candidate.rank
 
 
 def _read(candidate: _Candidate) -> _Notebook:

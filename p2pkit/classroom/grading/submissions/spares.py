@@ -3,14 +3,15 @@
 Each of them is an attempt, but they arrived together, so no time can order them. One
 stands for the submission when attempts are compared. The others are its *spares*.
 
-On every platform, work beats the untouched handout, and a notebook beats a file that
-cannot be read. Then the name decides, which the teacher must confirm: ``lab-2.ipynb``
-beats ``lab.ipynb``, which beats a copy such as ``lab (1).ipynb``.
+On every platform the `Substance` decides, and a notebook beats a file that cannot be
+read. Then the name decides, which the teacher must confirm: ``lab-2.ipynb`` beats
+``lab.ipynb``, which beats a copy such as ``lab (1).ipynb``.
 """
 
 import re
 from collections import defaultdict
 from collections.abc import Container, Sequence
+from enum import IntEnum
 from pathlib import PurePath
 
 from msgspec import structs
@@ -26,6 +27,34 @@ RESUBMISSION = re.compile(r"(?P<own>.+)-(?P<times>\d{1,2})", re.DOTALL)
 COPY = re.compile(r"(.*?)[ _-]*(copy ?\d*( ?\(\d+\))?|\(\d+\))", re.IGNORECASE)
 """Jupyter's and browsers' names for a copy: ``lab-Copy1`` or ``lab (1)``."""
 
+PICTURES = re.compile(r"\.(png|jpe?g|gif|bmp|tiff?|webp|heic|svg|pcap(ng)?)")
+"""The endings of pictures and packet captures."""
+
+REPORTS = ".pdf", ".docx", ".odt"
+
+
+class Substance(IntEnum):
+    """What a file holds; a higher one counts before a lower one."""
+
+    PICTURE = 1
+    HANDOUT = 2
+    REPORT = 3  # it may be a notebook with work that was printed
+    WORK = 4
+
+    @classmethod
+    def by_ending(cls, path: PurePath) -> Substance:
+        """Return the most that a file with this name may hold."""
+        if PICTURES.fullmatch(path.suffix.lower()):
+            return cls.PICTURE
+        return cls.REPORT if path.suffix.lower() in REPORTS else cls.WORK
+
+
+def substance(attempt: Attempt) -> Substance:
+    """Return what an attempt's file holds, as far as that is known."""
+    if attempt.is_unread:
+        return Substance.by_ending(attempt.path)
+    return Substance.HANDOUT if attempt.is_untouched else Substance.WORK
+
 
 def name_rank(name: str) -> tuple[bool, int]:
     """Return whether a file is no copy, and how often it was uploaded before."""
@@ -39,7 +68,7 @@ def name_rank(name: str) -> tuple[bool, int]:
 def preference(attempt: Attempt, sighting: Sighting) -> tuple[int, ...]:
     """Return the key by which the highest file of a submission stands for it."""
     rank = name_rank(PurePath(sighting.path).name)
-    return not attempt.is_untouched, bool(attempt.content), *rank, -sighting.place
+    return substance(attempt), bool(attempt.content), *rank, -sighting.place
 
 
 def first_by_name(attempts: Sequence[Attempt]) -> list[Attempt]:
@@ -79,7 +108,7 @@ def split_spares(
                 for other, seen in files
                 if other.id != attempt.id
                 and other.id not in ignored
-                and not other.is_untouched
+                and substance(other) > Substance.HANDOUT
             }
             if len(files) == 1:
                 beaten[attempt.id].update(sighting.rivals)

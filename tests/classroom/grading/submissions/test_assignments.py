@@ -13,7 +13,7 @@ FILES = {
 def test_a_wrong_notebook_withholds_no_other_grade(course: Term) -> None:
     course.grade(upload(course, "lada_11_500_", 100))
     course.grade(course.download("next.zip", FILES))
-    assert course.printed.count("--assignment LAB") == 1
+    assert "--assignment" not in course.printed
     assert f"ada.{NEXT}: the platform has a submission" in course.printed
     assert course.points() == {"ada": 100}
     assert course.points(NEXT) == {"ben": 60, "cy": 70}
