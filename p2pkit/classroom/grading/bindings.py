@@ -39,10 +39,8 @@ class Bindings:
             self.rows.setdefault((chooser.spelling(student), slug), []).extend(of_grade)
         self.made_for: dict[str, tuple[str, ...]] = {}
         for key, of_grade in self.rows.items():
-            now = tuple(
-                candidate.content for candidate in self._history(key).candidates
-            )
-            now *= 1 + self._detours(key)
+            files = {candidate.content for candidate in self._history(key).candidates}
+            now = tuple(sorted(files)) * (1 + self._detours(key))
             for name in (row.key(*key) for row in of_grade):
                 self.made_for[name] = made_for.get(name, now)
 
@@ -88,8 +86,9 @@ class Bindings:
                     f"the override ({row}) applies to a resubmission; confirm it with "
                     f"the attempt {attempt}, or remove it"
                 )
+            known_detours = len(made_for) - len({*made_for})
             is_waiver = row.late_days is not None and row.attempt != EVERY_ATTEMPT
-            if is_waiver and self._detours(key) > len(made_for) - len({*made_for}):
+            if is_waiver and self._detours(key) > known_detours:
                 yield (
                     f"the override ({row}) applies to a file that was replaced and "
                     "submitted again; remove it, or set its attempt to all"
@@ -128,7 +127,7 @@ class Bindings:
             return True
         # A row from before any attempt may be for an ignored or a partner's file.
         oldest = self._first(self._work_of_team(key)) or [content]
-        return content not in oldest
+        return not self.made_for[row.key(*key)] and content not in oldest
 
     def _detours(self, key: Key) -> int:
         """Return how many uploads the team made between two of the file that counts."""

@@ -112,6 +112,27 @@ def test_another_labs_notebook_concerns_only_its_student(course, lab, wrong):
 
 
 @every_platform
+def test_last_weeks_notebook_changes_no_grade(course, lab, platform):
+    course.accept("attempt")  # Ben resubmits, and not every download has times
+    following = Assignment(course, platform, 2)
+    for name in NAMES:
+        lab.submit(name, {FILE: notebook(90, name)})
+    lab.grade()
+    following.submit("ben", {OTHER: notebook(10)})
+    following.grade()  # an early download, of which no upload remains
+    for name in NAMES[1:]:
+        following.submit(name, {OTHER: notebook(50, name)})
+    following.submit("ada", {FILE: notebook(90, "ada")})
+    (line,) = following.grade()
+    assert line.startswith(f"ada.{NEXT}: the platform has a submission")
+
+    following.submit("ada", {OTHER: notebook(50)})
+    assert following.grade() == []
+    assert course.points() == dict.fromkeys(NAMES, 90)
+    assert course.points(NEXT) == dict.fromkeys(NAMES, 50)
+
+
+@every_platform
 def test_final_points_settle_another_labs_notebook(course, lab):
     for name in NAMES:
         lab.submit(name, {OTHER if name == "ada" else FILE: notebook(50, name)})
@@ -140,7 +161,7 @@ def test_a_majority_with_the_last_lab_replaces_no_grade(course, lab, platform):
 
 @every_platform
 @pytest.mark.parametrize("upload", [{FILE: handout()}, {"a.png": ""}], ids=",".join)
-def test_one_notebook_among_uploads_without_work_names_no_lab(course, lab, upload):
+def test_a_lone_notebook_with_work_does_not_decide_the_lab(course, lab, upload):
     lab.submit("ada", {OTHER: notebook(5)})
     lab.submit("ben", {FILE: handout()})
     lab.submit("cy", upload)

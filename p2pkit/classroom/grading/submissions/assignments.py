@@ -209,9 +209,9 @@ class Assignments:
         """Return whether two downloads without a common upload are of two assignments.
 
         Blackboard and Brightspace name the assignment. Elsewhere a later download has
-        all submitters of an earlier one, and nearly all have sent its lab. Moodle's
-        numbers differ between assignments, so its attempts are never compared across
-        them.
+        all submitters of an earlier one; if most of its submitters replaced their files
+        and others sent another lab, the majority may be the ones who erred. Moodle's
+        numbers differ between assignments, so its attempts are never compared.
         """
         files = self._files
 
@@ -226,8 +226,9 @@ class Assignments:
             return re.split(r"\D", first.text)[1] != re.split(r"\D", second.text)[1]
         if first.platform == "blackboard":
             return {*titles(first)}.isdisjoint(titles(second))
-        missing = _submitters(files[earlier]) - _submitters(files[later])
-        return bool(missing) or later in self._contested
+        before, after = _submitters(files[earlier]), _submitters(files[later])
+        replaces_most = len(before) > len(after) / 2
+        return bool(before - after) or (replaces_most and later in self._contested)
 
 
 def titles(label: Label) -> list[str]:
