@@ -29,6 +29,7 @@ from p2pkit.core import (
     TransportError,
     format_address,
 )
+from p2pkit.core.causes import current_cause, working_for
 from p2pkit.protocols.gnutella import messages
 from p2pkit.protocols.gnutella.library import Library, SharedFile
 from p2pkit.protocols.gnutella.links import Link, Links
@@ -52,6 +53,7 @@ class Download(Operation[bytes]):
         self.end = end
         self.data = bytearray()
         self.is_pushed = False
+        self.cause = 0  # the call for which its requests count
         self.timer: Timer | None = None
 
     def settle(self, error: P2PError | None) -> None:
@@ -138,6 +140,7 @@ class Downloads:
             raise LocalProtocolError(reason)
         self._started += 1
         download = Download(self.ctx.now(), self._started, hit, start, stop)
+        download.cause = current_cause(self.ctx)
         download.then(lambda ended: self.ctx.emit(ended.event()))
         if start == stop:
             download.finish(b"")
@@ -174,7 +177,8 @@ class Downloads:
         self.pool.forget(stream)
         for download in self._waiting.pop(stream, []):
             if download.timer is None and not download.is_pushed:
-                self._send_push(download)
+                with working_for(self.ctx, download.cause):
+                    self._send_push(download)
             else:
                 download.fail_unreachable(
                     "has closed: search again, or fetch it elsewhere"
@@ -209,8 +213,9 @@ class Downloads:
     def _send_next(self, stream: Address) -> None:
         """Send the next request on a stream, or keep it open as idle."""
         if waiting := self._waiting[stream]:
-            self._reset_timeout(waiting[0], stream)
-            self.ctx.send_stream(stream, waiting[0].request())
+            with working_for(self.ctx, waiting[0].cause):
+                self._reset_timeout(waiting[0], stream)
+                self.ctx.send_stream(stream, waiting[0].request())
         else:
             self.pool.mark_idle(stream)
 

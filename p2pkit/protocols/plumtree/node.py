@@ -29,6 +29,7 @@ from p2pkit.core import (
     message_id,
     require_payload,
 )
+from p2pkit.core.causes import as_queue_worker, current_cause, working_for
 from p2pkit.core.delivery import next_hop, require_topic
 from p2pkit.core.events import PassedOn
 from p2pkit.protocols._saved import load
@@ -328,19 +329,24 @@ class Announcements:
     def __init__(self, node: Plumtree) -> None:
         self.node = node
         self._queued: dict[tuple[Address, str], list[tuple[bytes, int]]] = {}
+        # A batch counts for the call of its first announcement.
+        self._causes: dict[tuple[Address, str], int] = {}
         self._timer: Timer | None = None
 
     def put(self, peer: Address, topic: str, number: bytes, hops: int) -> None:
         """Queue an announcement for the next batch to `peer`."""
         self._queued.setdefault((peer, topic), []).append((number, hops))
+        self._causes.setdefault((peer, topic), current_cause(self.node.ctx))
         if self._timer is None:
             delay_s = self.node.config.announce_s
             self._timer = self.node.ctx.after(delay_s, self._flush)
+            as_queue_worker(self._timer, self._causes.values)
 
     def forget(self, peer: Address) -> None:
         """Discard the announcements queued for a departed neighbor."""
         for key in [key for key in self._queued if key[0] == peer]:
             del self._queued[key]
+            del self._causes[key]
 
     def stop(self) -> None:
         if self._timer is not None:
@@ -349,7 +355,9 @@ class Announcements:
     def _flush(self) -> None:
         self._timer = None
         gathered, self._queued = self._queued, {}
+        causes, self._causes = self._causes, {}
         for (peer, topic), news in gathered.items():
             for first in range(0, len(news), m.MAX_ANNOUNCED):
                 part = tuple(news[first : first + m.MAX_ANNOUNCED])
-                self.node.links.send(peer, m.IHave(topic, part))
+                with working_for(self.node.ctx, causes[peer, topic]):
+                    self.node.links.send(peer, m.IHave(topic, part))

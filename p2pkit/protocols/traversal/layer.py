@@ -23,7 +23,7 @@ from p2pkit.core import (
     Tally,
     parse_address,
 )
-from p2pkit.core.causes import node_of
+from p2pkit.core.causes import as_queue_worker, current_cause, node_of, working_for
 from p2pkit.core.context import BindContext
 from p2pkit.core.description import Description
 from p2pkit.core.driver import monotonic_of
@@ -80,7 +80,7 @@ class Layer:
         self.paths = Paths(ctx, config, self.relay)
         self.punching = Punching(self.paths)
         self.streams = Streams(ctx, kind, self.send)
-        self.waiting: dict[Address, list[Any]] = {}
+        self.waiting: dict[Address, list[tuple[Any, int]]] = {}  # each with its cause
         self.unidentified: deque[tuple[Route, Any]] = deque(maxlen=MAX_UNIDENTIFIED)
         self.sent = {purpose: Tally() for purpose in PURPOSES}
         above = _context(
@@ -106,12 +106,20 @@ class Layer:
             if silence > 1 or is_suspect:
                 self.punching.find(peer)
         elif peer not in self.waiting and len(self.waiting) < MAX_SEARCHES:
-            self.waiting[peer] = [message]
+            self.waiting[peer] = [(message, current_cause(self.ctx))]
             self.punching.find(peer).then(partial(self._on_found, peer))
+            self._keep_calls_open(peer)
         elif peer in self.waiting and len(self.waiting[peer]) < MAX_WAITING:
-            self.waiting[peer].append(message)
+            self.waiting[peer].append((message, current_cause(self.ctx)))
         else:
             self._count_traffic("no path", message)
+
+    def _keep_calls_open(self, peer: Address) -> None:
+        """Let a measurement wait for the calls whose messages wait for a path."""
+        if peer in self.waiting:
+            again = partial(self._keep_calls_open, peer)
+            timer = self.ctx.after(self.config.resend_s, again)
+            as_queue_worker(timer, lambda: [x for _, x in self.waiting.get(peer, ())])
 
     def receive(self, sender: Address, message: Any) -> None:
         match message:
@@ -158,9 +166,10 @@ class Layer:
             (self.streams if is_stream else self.protocol).receive(peer, message)
 
     def _on_found(self, peer: Address, search: Operation[bool]) -> None:
-        for message in self.waiting.pop(peer):
+        for message, cause in self.waiting.pop(peer):
             if search.result:
-                self._send_on_path(self.paths.path_to(peer), message)
+                with working_for(self.ctx, cause):
+                    self._send_on_path(self.paths.path_to(peer), message)
             else:
                 self._count_traffic("no path", message)
         if not search.result:

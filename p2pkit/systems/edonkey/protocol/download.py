@@ -10,6 +10,7 @@ from typing import Any, Literal
 
 from p2pkit import core
 from p2pkit.core import Address, Event, Operation, PeerUnreachable, RemoteProtocolError
+from p2pkit.core.causes import current_cause, working_for
 from p2pkit.systems.edonkey.protocol import messages as m
 from p2pkit.systems.edonkey.protocol.connections import (
     Connection,
@@ -93,6 +94,8 @@ class Download:
         self.sources: dict[m.Endpoint, Source] = {}
         self.partials: dict[int, PartialPart] = {}
         self.received_bytes = 0
+        # Downloads share connections and a timer, so each says what it sends for.
+        self._cause = current_cause(self.ctx)
         self._last_data_s = self._queued_s = self.ctx.now()
         self._reported_s: float | None = None  # `_last_data_s` at the last `Queued`
         self.ask_server()
@@ -103,7 +106,8 @@ class Download:
         """Ask for sources now, and again at growing intervals."""
         self._pause_s = min(pause_s or self.config.retry_s, self.config.sources_s)
         self._next_query_s = self.ctx.now() + self._pause_s
-        self.session.send(m.GetSources(self.hash, self.file.link.size_bytes))
+        with working_for(self.ctx, self._cause):
+            self.session.send(m.GetSources(self.hash, self.file.link.size_bytes))
 
     def add_sources(self, endpoints: Iterable[m.Endpoint]) -> None:
         sources = self.sources.values()
@@ -306,7 +310,8 @@ class Download:
             self.ask_server(2 * self._pause_s)
         for source in list(self.sources.values()):
             if now_s >= source.due_s and len(source.corrupt) < MAX_CORRUPT_PARTS:
-                self._on_due(source)
+                with working_for(self.ctx, self._cause):
+                    self._on_due(source)
         states = [source.state for source in self.sources.values()]
         is_sending = "sending" in states
         idle_s = now_s - self._last_data_s
@@ -380,4 +385,5 @@ class Download:
 
     def _send(self, source: Source, message: Any) -> None:
         if source.peer is not None:
-            self.ctx.send(source.peer.stream, message)
+            with working_for(self.ctx, self._cause):
+                self.ctx.send(source.peer.stream, message)

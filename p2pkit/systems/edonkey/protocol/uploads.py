@@ -11,6 +11,7 @@ from math import inf, sqrt
 from typing import Any
 
 from p2pkit.core import Event, P2PError, Recent, RemoteProtocolError
+from p2pkit.core.causes import as_queue_worker, current_cause, working_for
 from p2pkit.systems.edonkey.protocol import messages as m
 from p2pkit.systems.edonkey.protocol.connections import Connection, Connections
 from p2pkit.systems.edonkey.protocol.files import File
@@ -51,6 +52,7 @@ class QueuedPeer:
     peer: Connection
     since_s: float
     active_s: float  # of its last request, or of the last data for it
+    cause: int  # of its last request: what we send it counts for that call
     is_connected: bool = True
     sent_bytes: int = 0  # in this slot
     requested: tuple[Any, ...] = ()  # the ranges of its last request
@@ -92,10 +94,11 @@ class Uploads:
             best = max(ready, key=self.score)
             self.slots[best.peer.user] = self.queue.pop(best.peer.user)
             best.active_s = self.ctx.now()
-            if best.is_connected:
-                self.ctx.send(best.peer.stream, m.SlotGiven())
-            else:
-                self.connections.reach(best.peer.endpoint)
+            with working_for(self.ctx, best.cause):
+                if best.is_connected:
+                    self.ctx.send(best.peer.stream, m.SlotGiven())
+                else:
+                    self.connections.reach(best.peer.endpoint)
 
     def _reachable_peers(self) -> list[QueuedPeer]:
         """Return the queued peers, except disconnected low-id (firewalled) ones."""
@@ -128,8 +131,10 @@ class Uploads:
 
     def _enqueue(self, peer: Connection) -> None:
         now_s = self.ctx.now()
+        cause = current_cause(self.ctx)
         if slot := self.slots.get(peer.user):
             slot.peer = peer
+            slot.cause = cause
             slot.is_connected = True
             slot.requested = ()
             slot.pending.clear()
@@ -137,8 +142,9 @@ class Uploads:
             return
         if peer.user not in self.queue and len(self.queue) >= MAX_QUEUE:
             raise RemoteProtocolError("queue full")
-        waiter = self.queue.setdefault(peer.user, QueuedPeer(peer, now_s, now_s))
+        waiter = self.queue.setdefault(peer.user, QueuedPeer(peer, now_s, now_s, cause))
         waiter.peer = peer
+        waiter.cause = cause
         waiter.is_connected = True
         waiter.active_s = now_s
         self._fill_slots()
@@ -155,6 +161,7 @@ class Uploads:
         ]
         if len(slot.pending) + len(new) > MAX_PENDING_RANGES:
             raise RemoteProtocolError("too many ranges")
+        slot.cause = current_cause(self.ctx)
         slot.requested = wanted
         slot.pending.extend(new)
         self._send_data()
@@ -165,14 +172,19 @@ class Uploads:
             slot = next((slot for slot in self.slots.values() if slot.pending), None)
             if slot is None:
                 return
-            sent_bytes = self._send_packet(slot)
+            with working_for(self.ctx, slot.cause):
+                sent_bytes = self._send_packet(slot)
             user = slot.peer.user
             self.slots[user] = self.slots.pop(user)
             if slot.sent_bytes >= self.config.part_bytes and self._reachable_peers():
                 self._requeue(slot)
             if self.config.max_upload:
                 self._is_throttled = True
-                self.ctx.after(sent_bytes / self.config.max_upload, self._resume)
+                pause_s = sent_bytes / self.config.max_upload
+                as_queue_worker(self.ctx.after(pause_s, self._resume), self._causes)
+
+    def _causes(self) -> list[int]:
+        return [slot.cause for slot in self.slots.values() if slot.pending]
 
     def _resume(self) -> None:
         self._is_throttled = False
@@ -202,9 +214,10 @@ class Uploads:
         peer = slot.peer
         now_s = self.ctx.now()
         del self.slots[peer.user]
-        self.ctx.send(peer.stream, m.SlotTaken())
+        with working_for(self.ctx, slot.cause):
+            self.ctx.send(peer.stream, m.SlotTaken())
         self._fill_slots()
-        self.queue[peer.user] = QueuedPeer(peer, now_s, now_s)
+        self.queue[peer.user] = QueuedPeer(peer, now_s, now_s, slot.cause)
 
     def on_hello(self, peer: Connection) -> None:
         waiter = self.slots.get(peer.user) or self.queue.get(peer.user)
@@ -212,7 +225,8 @@ class Uploads:
             waiter.peer = peer
             waiter.is_connected = True
             if peer.user in self.slots:
-                self.ctx.send(peer.stream, m.SlotGiven())
+                with working_for(self.ctx, waiter.cause):
+                    self.ctx.send(peer.stream, m.SlotGiven())
             self._fill_slots()
 
     def on_closed(self, peer: Connection) -> None:

@@ -11,6 +11,7 @@ from io import BytesIO
 from typing import Any
 
 from p2pkit.core import Address, Contact, Edge, Joined, Operation, P2PError, Protocol
+from p2pkit.core.causes import current_cause, working_for
 from p2pkit.core.context import StreamContext
 from p2pkit.systems.ipfs.protocol import car
 from p2pkit.systems.ipfs.protocol.bitswap import VERSIONS, Bitswap, IpfsConfig
@@ -154,7 +155,7 @@ class Ipfs(Protocol):
             self._serve(peer)  # it may have asked for something, or opened its window
 
     def _on_bitswap(self, peer: str, message: Bitswap) -> None:
-        self.ledgers[peer].on_wants(message)
+        self.ledgers[peer].on_wants(message, current_cause(self.ctx))
         for cid, has in message.has.items():
             self.wants.on_presence(peer, cid, has)
         for cid, block in message.blocks.items():
@@ -176,9 +177,10 @@ class Ipfs(Protocol):
         ledger = self.ledgers[peer]
         connection = self.host.peers[peer]
         while ledger.due and connection.backlog_bytes < BATCH_BYTES:
-            answer = ledger.answer(self.blocks)
-            if data := answer.encode():
-                connection.send(data, has_content=bool(answer.blocks))
+            with working_for(self.ctx, ledger.next_cause):
+                answer = ledger.answer(self.blocks)
+                if data := answer.encode():
+                    connection.send(data, has_content=bool(answer.blocks))
 
     def _fetch[T](
         self, verb: str, path: str, result: Callable[[Cid], T], *, is_deep: bool = True

@@ -8,6 +8,7 @@ Read next: ``node.py``.
 """
 
 from p2pkit.core import Operation, format_address
+from p2pkit.core.causes import current_cause
 from p2pkit.systems.ipfs.protocol.cid import RAW, Cid, ContentError, parse_path
 from p2pkit.systems.ipfs.protocol.dag import Blocks, DagSize, NotFound
 from p2pkit.systems.ipfs.protocol.exporter import resolve
@@ -35,6 +36,7 @@ class Session:
         self._wanted: dict[Cid, int] = {}
         self._seen: set[Cid] = set()  # empty until the path is resolved
         self._links = 0
+        self._cause = current_cause(self.ctx)
         self._progress_s = self.ctx.now()
         self._timer = self.ctx.after(self.config.search_s, self._on_timer)
         self.operation.then(self._on_end)
@@ -72,7 +74,7 @@ class Session:
     def _want(self, cid: Cid, depth: int) -> None:
         cid.hasher()  # raises if we could not verify the block
         self._wanted[cid] = depth
-        self.wants.add(cid, self._on_block)
+        self.wants.add(cid, self._on_block, self._cause)
 
     def _expand(self, cid: Cid, depth: int) -> None:
         if cid.codec == RAW:

@@ -9,10 +9,11 @@ Read next: ``ledger.py``.
 
 from bisect import bisect
 from collections import Counter, defaultdict, deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 
 from p2pkit.core import Context, Recent
+from p2pkit.core.causes import current_cause, working_for
 from p2pkit.systems.ipfs.protocol.bitswap import (
     Bitswap,
     BlockReceived,
@@ -31,6 +32,7 @@ class WantState:
     """The request state of one wanted block."""
 
     since_s: float  # when we last asked for it
+    cause: int  # the call that wanted it first
     calls: list[OnBlock] = field(default_factory=list)
     holders: dict[str, None] = field(default_factory=dict)  # peers that sent HAVE
     asked: str = ""  # the holder that was sent the want-block
@@ -53,9 +55,9 @@ class Wants:
         self._arrivals_s: dict[str, deque[float]] = {}
         self._outbox: defaultdict[str, dict[Cid, Want]] = defaultdict(dict)
 
-    def add(self, cid: Cid, call: OnBlock) -> None:
+    def add(self, cid: Cid, call: OnBlock, cause: int) -> None:
         if cid not in self.searches:
-            self.searches[cid] = WantState(self.ctx.now())
+            self.searches[cid] = WantState(self.ctx.now(), cause)
             self._broadcast(Want(cid, only_have=True))
         self.searches[cid].calls.append(call)
 
@@ -136,8 +138,14 @@ class Wants:
                     self._outbox[peer][cid] = Want(cid)
         for peer, wants in self._outbox.items():
             if wants:
-                self.host.peers[peer].send(Bitswap([*wants.values()]).encode())
+                with working_for(self.ctx, self._cause_of(wants)):
+                    self.host.peers[peer].send(Bitswap([*wants.values()]).encode())
         self._outbox.clear()
+
+    def _cause_of(self, wanted: Iterable[Cid]) -> int:
+        """Return the call for which a message counts: that of its first open want."""
+        causes = (self.searches[cid].cause for cid in wanted if cid in self.searches)
+        return next(causes, current_cause(self.ctx))
 
     def _request_limit(self, peer: str) -> int:
         """Return a peer's request limit: twice its blocks per second, at least 2."""

@@ -13,7 +13,12 @@ from typing import Any
 
 from p2pkit import core
 from p2pkit.core import Address, Context, Edge, Event, LocalProtocolError, Recent, Timer
-from p2pkit.core.causes import as_maintenance
+from p2pkit.core.causes import (
+    as_maintenance,
+    as_queue_worker,
+    current_cause,
+    working_for,
+)
 from p2pkit.core.libraries import public_key
 from p2pkit.protocols.hyparview import HyParView
 from p2pkit.systems.streaming.protocol import messages as m
@@ -111,7 +116,8 @@ class Uplink:
         self.relay = relay
         self.ctx = relay.ctx
         self.rate = relay.config.upload or DEFAULT_UPLOAD
-        self.queue: deque[tuple[Peer, m.Chunk]] = deque(maxlen=4 * m.WINDOW * m.CHUNKS)
+        # Each chunk with its receiver, and the cause for which it is sent
+        self.queue = deque[tuple[Peer, m.Chunk, int]](maxlen=4 * m.WINDOW * m.CHUNKS)
         self.sent_bytes = 0
         self._idle_at_s = 0.0
 
@@ -121,10 +127,10 @@ class Uplink:
 
     @property
     def wait_s(self) -> float:
-        return sum(len(chunk.data) for _, chunk in self.queue) / self.rate
+        return sum(len(chunk.data) for _, chunk, _ in self.queue) / self.rate
 
     def send(self, peer: Peer, chunk: m.Chunk) -> None:
-        self.queue.append((peer, chunk))
+        self.queue.append((peer, chunk, current_cause(self.ctx)))
         if len(self.queue) == 1:
             self._drain()
 
@@ -134,15 +140,17 @@ class Uplink:
     def _drain(self) -> None:
         now_s = self.ctx.now()
         while self.queue and self._idle_at_s <= now_s + BURST_S:
-            peer, chunk = self.queue.popleft()
+            peer, chunk, cause = self.queue.popleft()
             is_up = peer.address in self.relay.peers
             if is_up and peer.map.lacking(chunk.number) >> chunk.index & 1:
                 self.charge(len(chunk.data))
                 self.sent_bytes = self.sent_bytes + len(chunk.data)
                 peer.sent_s = now_s
-                self.relay.send(peer.address, chunk)
+                with working_for(self.ctx, cause):
+                    self.relay.send(peer.address, chunk)
         if self.queue:
-            self.ctx.after(self._idle_at_s - now_s, self._drain)
+            timer = self.ctx.after(self._idle_at_s - now_s, self._drain)
+            as_queue_worker(timer, lambda: [cause for _, _, cause in self.queue])
 
 
 class Relay:

@@ -13,6 +13,7 @@ from itertools import islice
 from typing import TYPE_CHECKING
 
 from p2pkit.core import Address, Event, Operation, PeerUnreachable, format_address
+from p2pkit.core.causes import current_cause, working_for
 from p2pkit.systems.updates.protocol.messages import Block, Entry, GetBlock, Liar, Want
 
 if TYPE_CHECKING:
@@ -46,11 +47,12 @@ class Download:
         self.banned: list[Address] = []
         self.senders = Counter[Address]()
         self.idle_rounds = 0
+        self._cause = current_cause(self.ctx)  # the call that wants the file
 
     def send_wants(self, peers: list[Address]) -> None:
         for peer in peers:
             if peer not in self.banned and not self.offers.get(peer):
-                self.repo.send(peer, Want(self.entry.id))
+                self._send(peer, Want(self.entry.id))
 
     def on_have(self, peer: Address, blocks: tuple[int, ...]) -> None:
         if peer not in self.banned:
@@ -101,7 +103,11 @@ class Download:
             if some := list(islice(free, RAREST_SAMPLE)):
                 index = min(some, key=self._rarity)
                 self.pending[peer] = index, self.ctx.now()
-                self.repo.send(peer, GetBlock(self.entry.id, index))
+                self._send(peer, GetBlock(self.entry.id, index))
+
+    def _send(self, peer: Address, request: Want | GetBlock) -> None:
+        with working_for(self.ctx, self._cause):
+            self.repo.send(peer, request)
 
     def _rarity(self, index: int) -> float:
         return (
