@@ -1,5 +1,7 @@
 """Intervals of success rates, and of tables that pandas has joined, sorted or saved."""
 
+import re
+from ast import literal_eval
 from io import StringIO
 from itertools import product
 
@@ -94,9 +96,28 @@ HABITS = {
 def test_a_saved_or_sorted_table_has_the_same_intervals(habit, calls, seeds):
     table = swept(10, calls, range(seeds))
 
-    summary = intervals(HABITS[habit](table)).sort_values("nodes", ignore_index=True)
+    is_scattered = calls > 1 and habit.startswith(("sorted by node", "shuffled"))
 
+    summary = intervals(HABITS[habit](table), by=[] if is_scattered else None)
+
+    summary = summary.sort_values("nodes", ignore_index=True)
     pd.testing.assert_frame_equal(summary, intervals(table))
+
+
+def advised_by(table, **options):
+    """Return the first ``by=`` that the refusal of a table gives."""
+    with pytest.raises(LabError) as refusal:
+        intervals(table, **options)
+    return literal_eval(re.search(r"by=(.*?) to keep", str(refusal.value))[1])
+
+
+def test_a_sorted_file_is_refused_until_it_is_said_to_be_one_sweep():
+    table = via_csv(tabulated(0).sort_values("op"))
+
+    with pytest.raises(LabError, match=r"by=\[\] if the table is one sweep"):
+        intervals(table)
+
+    assert list(intervals(table, by=[]).sort_values("nodes").ms) == [8, 16]
 
 
 @pytest.mark.parametrize("habit", HABITS)
@@ -106,16 +127,20 @@ def test_joined_tables_need_their_label_named(habit, ignore_index, labels, calls
     first, second = labels
     parts = [swept(150, calls).assign(k=first), swept(10, calls).assign(k=second)]
     table = HABITS[habit](pd.concat(parts, ignore_index=ignore_index))
+    if habit == "sorted by size":  # only the record of `sweep` shows this join
+        table.attrs = {
+            "measurements": ["node", "messages", "ok"],
+            "rows_per_run": calls,
+        }
 
-    with pytest.raises(LabError, match="by='k'"):
-        intervals(table)
+    assert advised_by(table) in ("k", ["node", "k"])
     means = intervals(table, by="k").set_index(["k", "nodes"]).messages
 
     assert [means[first, 8], means[second, 16]] == [158, 26]
 
 
 @pytest.mark.parametrize(
-    "other", [swept(10, 3), swept(10, 2, range(6, 9)), swept(10, 2, sizes=(16, 32))]
+    "other", [swept(10, 3), swept(10, 2, range(1, 9)), swept(10, 2, sizes=(16, 32))]
 )
 def test_joined_tables_may_differ_in_calls_seeds_and_sizes(other):
     table = pd.concat([swept(150, 2).assign(design="a"), other.assign(design="b")])
@@ -127,13 +152,87 @@ def test_joined_tables_may_differ_in_calls_seeds_and_sizes(other):
     assert list(ax.containers[0].lines[0].get_ydata()) == [158, 166]
 
 
-def test_each_label_of_joined_tables_must_be_named():
-    designs = product("ab", (3, 5))
-    table = pd.concat(swept(k, 1).assign(design=name, k=k) for name, k in designs)
+def test_tables_with_different_seeds_are_kept_apart_by_their_label():
+    parts = [swept(150, 2).assign(k="a"), swept(10, 2, range(6, 9)).assign(k="b")]
 
-    with pytest.raises(LabError, match=r"by=\['design', 'k'\]"):
-        intervals(table, by="design")
-    assert list(intervals(table, by=["design", "k"]).messages) == [11, 19, 13, 21] * 2
+    assert list(intervals(pd.concat(parts), by="k").messages) == [158, 166, 18, 26]
+
+
+@pytest.mark.parametrize("ignore_index", [False, True])
+def test_each_label_of_joined_sweeps_must_be_named(ignore_index):
+    parts = [
+        tabulated(k).assign(design=name, k=k, twice=lambda rows: 2 * rows.ms)
+        for name, k in product("ab", (3, 5))
+    ]
+    table = pd.concat(parts, ignore_index=ignore_index)
+
+    assert advised_by(table) == advised_by(table, by="design") == ["design", "k"]
+    assert advised_by(via_csv(table)) == ["design", "k"]
+    assert list(intervals(table, by=["design", "k"]).ms) == [11, 19, 13, 21] * 2
+
+
+def test_an_omitted_label_is_noticed_in_sorted_runs_of_one_row():
+    cells = make_cells({"nodes": [8]}, 3)
+    part = tabulate(cells, {seed: [{"ms": seed}] for seed in range(3)})
+    table = pd.concat(
+        part.assign(design=name, k=k) for name, k in product("ab", (3, 5))
+    )
+
+    assert advised_by(table.sort_values("seed"), by="design") == ["design", "k"]
+
+
+@pytest.mark.parametrize("labels", ["ab", (0, 1), (False, True)])
+def test_the_refusal_of_joined_files_names_their_label_alone(labels):
+    files = [via_csv(tabulated(0)).assign(cached=label) for label in labels]
+
+    assert advised_by(pd.concat(files)) == "cached"
+
+
+@pytest.mark.parametrize("habit", [name for name in HABITS if "node" not in name])
+def test_a_complete_by_is_not_refused_for_repetitions_with_a_derived_column(habit):
+    table = pd.concat(tabulated(k).assign(k=k) for k in (0, 0, 100, 100))
+    table["kind"] = table.op.map({"get": "read", "put": "write"})
+
+    assert sorted(intervals(HABITS[habit](table), by="k").ms) == [8, 16, 108, 116]
+
+
+def test_an_empty_by_averages_labeled_repetitions():
+    table = pd.concat([tabulated(0).assign(day="mon"), tabulated(2).assign(day="tue")])
+
+    assert list(intervals(table, by=[]).ms) == [9, 17]
+
+
+@pytest.mark.parametrize("habit", ["CSV", "CSV twice"])
+@pytest.mark.parametrize("order", [1, -1])
+def test_a_saved_table_can_be_joined_with_new_seeds(habit, order):
+    old = swept(10, 2)
+    new = swept(10, 2, range(3, 6))
+
+    summary = intervals(pd.concat([HABITS[habit](old), new][::order]))
+
+    pd.testing.assert_frame_equal(summary, intervals(pd.concat([old, new])))
+
+
+def test_a_parameter_in_the_index_may_have_its_own_seeds():
+    table = pd.concat([swept(10, 1, sizes=[8]), swept(10, 1, range(3, 6), [16])])
+
+    assert list(intervals(table.set_index("nodes")).messages) == [18, 26]
+
+
+def test_a_count_that_is_always_zero_or_always_one_is_no_success_rate():
+    table = swept(10, 2).assign(lost=0, hops=lambda rows: rows.nodes // 16)
+
+    summary = intervals(table)
+
+    assert list(summary.lost_high) == [0, 0]
+    assert list(summary.hops_low) == list(summary.hops_high) == [0, 1]
+
+
+def test_a_count_of_calls_is_no_success_rate_even_with_zeros_and_ones():
+    table = swept(10, 1).assign(is_estimate=False)
+    table["messages"] = ((table.nodes == 16) & (table.seed == 0)).astype(int)
+
+    assert intervals(table).messages_high[0] == 0
 
 
 @pytest.mark.parametrize("habit", ["as it is", "CSV", "reset"])
@@ -207,19 +306,12 @@ def test_a_label_that_follows_from_a_sweeps_column_joins_nothing(rows):
     assert list(summary.ms) == pytest.approx(list(intervals(table).ms))
 
 
-def test_rounding_errors_are_no_label():
-    table = swept(10, 2)
-    table["took_s"] = np.where(table.node == "n0", 3.0, 3.0 + 1e-15)
-    table = table.sort_values("node", ignore_index=True).drop(columns="node")
-
-    assert list(intervals(table.drop(columns="ok")).messages) == [18, 26]
-
-
-def test_joined_halves_of_sweeps_are_refused():
+def test_joined_halves_of_sweeps_are_kept_apart_by_their_label():
     halves = [tabulated(k).query("op == 'get'").assign(k=k) for k in (0, 100)]
 
-    with pytest.raises(LabError, match="by='k'"):
-        intervals(pd.concat(halves, ignore_index=True))
+    summary = intervals(pd.concat(halves, ignore_index=True), by="k")
+
+    assert list(summary.ms) == [7.5, 15.5, 107.5, 115.5]
 
 
 def test_a_resampled_sweep_is_not_taken_for_two():

@@ -158,6 +158,44 @@ def test_equal_designs_lie_side_by_side_with_their_bars(x):
     assert np.diff(places).min() > 10
 
 
+@pytest.mark.parametrize("sizes", [(2, 4, 16), (0, 1, 20), (100, 101, 200)])
+@pytest.mark.parametrize("y", ["hops", COLUMNS])
+def test_points_lie_close_to_their_value_of_a_parameter(sizes, y):
+    panel = plot_intervals(comparison(nodes=sizes), "nodes", y)
+    panel.figure.draw_without_rendering()
+
+    true = panel.transData.transform([(size, 1) for size in sizes])[:, 0]
+    for line in lines_of(panel).values():
+        drawn = line.get_transform().transform(line.get_xydata())[:, 0]
+        assert abs(drawn - true).max() < np.diff(true).min() / 4
+
+
+@pytest.mark.parametrize("by", [None, "design", ["design", "loss"]])
+def test_a_line_follows_one_parameter_if_x_is_a_measurement(by):
+    table = comparison(["flood", "walk"]).assign(share=lambda rows: rows.nodes / 64)
+
+    lines = lines_of(plot_intervals(table, "share", "hops", by))
+
+    assert {label: list(line.get_ydata()) for label, line in lines.items()} == {
+        "flood, loss = 0": [11] * 3,
+        "flood, loss = 0.1": [12] * 3,
+        "walk, loss = 0": [12] * 3,
+        "walk, loss = 0.1": [13] * 3,
+    }
+
+
+def test_the_line_of_each_design_may_follow_its_own_parameter():
+    settings = [{"dht": "Chord", "period_s": period_s} for period_s in (1, 2)]
+    settings += [{"dht": "Kademlia", "alpha": alpha} for alpha in (3, 4)]
+    table = pd.DataFrame(settings).merge(pd.Series(range(3), name="seed"), how="cross")
+    table = table.assign(cost=table.period_s.fillna(table.alpha), ms=table.seed)
+
+    lines = lines_of(plot_intervals(table, "cost", "ms", by="dht"))
+
+    xs = {label: list(line.get_xdata()) for label, line in lines.items()}
+    assert xs == {"Chord": [1, 2], "Kademlia": [3, 4]}
+
+
 @pytest.mark.parametrize("count", [8, 11])
 def test_all_lines_and_marks_stand_out_in_the_dark_style(count):
     table = comparison(list(map(str, range(count)))).assign(is_lower_bound=True)

@@ -588,7 +588,7 @@ def test_a_success_rate_has_wilsons_interval(dtype):
     assert bars[:, :, 1] == pytest.approx(expected[[1, 2, 0]], abs=1e-4)
 
 
-@pytest.mark.parametrize("dtype", [bool, int, float, "Int64"])
+@pytest.mark.parametrize("dtype", [bool, "boolean"])
 @pytest.mark.parametrize(("ok", "ends"), [(1, [0.7225, 1]), (0, [0, 0.2775])])
 def test_a_rate_has_wilsons_interval_when_all_seeds_agree(dtype, ok, ends):
     table = pd.DataFrame({"seed": range(10), "ok": ok}).astype({"ok": dtype})
