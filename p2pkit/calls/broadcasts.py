@@ -7,16 +7,15 @@ node, and their payloads identify its other copies.
 
 from bisect import bisect_left
 from collections import defaultdict
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from functools import cached_property
 from math import inf
 from typing import Any
 
-from msgspec.structs import asdict
-
-from p2pkit.calls.joined_log import Item, JoinedLog, LoggedMessage, cause_of, item_of
+from p2pkit.calls.joined_log import JoinedLog, LoggedMessage, cause_of
 from p2pkit.cluster.telemetry.causes import LogEntry
-from p2pkit.core import Heard
+from p2pkit.cluster.telemetry.receipts import Item, fields_of, item_of
+from p2pkit.core import Heard, Record
 
 MIN_ID_BYTES = 8
 """A shorter id of a broadcast could occur in an unrelated payload by chance."""
@@ -85,11 +84,11 @@ class Spreads:
             message = self.log.message_behind(cause_of(entry))
             if heard.sender is None or (message and message.claimed):
                 latest = held[entry.node] = spreads[id(entry)] = {entry.node: entry}
-                by_fields[_fields_of(entry)].append(latest)
+                by_fields[fields_of(entry)].append(latest)
                 continue
             holders = (held[name] for name in self._senders(message) if name in held)
             spread = next(holders, None) if message else latest
-            if len(spreads) > 1 and len(alike := by_fields[_fields_of(entry)]) == 1:
+            if len(spreads) > 1 and len(alike := by_fields[fields_of(entry)]) == 1:
                 spread = alike[0]
             if spread:
                 spread.setdefault(entry.node, entry)
@@ -153,6 +152,8 @@ class Broadcasts:
         What their events call them.
     informed : dict
         By node, the event of its first receipt.
+    known_before : dict
+        The same for the nodes that had them all before they began.
     firsts : set
         The messages that brought one of them to a new node.
     kinds : set
@@ -170,6 +171,7 @@ class Broadcasts:
         self._log = spreads.log
         self.ids: list[Any] = [heard.what for _, heard in origins]
         self.informed: dict[str, LogEntry] = {}
+        self.known_before: dict[str, Record] = {}
         self.firsts = set[LoggedMessage]()
         self.kinds = set[str]()
         self.copies: list[LoggedMessage] = []
@@ -178,6 +180,14 @@ class Broadcasts:
             self._marks = list(filter(_is_mark, self.ids))
             self._find_firsts(origins)
             self._find_copies()
+
+    def name_copies(self, own: Iterable[LoggedMessage], texts: Sequence[Any]) -> None:
+        """If no message was news, take those with an id or a call's text for copies."""
+        marks = [x.encode(errors="replace") if isinstance(x, str) else x for x in texts]
+        marks = [*filter(None, marks), *self._marks]
+        sent = (message.sent for message in own if self._is_from_holder(message))
+        kinds = {x.kind for x in sent if any(mark in x.what[0] for mark in marks)}
+        self.kinds = self.kinds or kinds
 
     def is_id(self, result: object) -> bool:
         """Return whether what a call returned only names what it has spread."""
@@ -246,12 +256,6 @@ class Broadcasts:
 
     def _has_id(self, message: LoggedMessage) -> bool:
         return any(mark in message.sent.what[0] for mark in self._marks)
-
-
-def _fields_of(entry: LogEntry) -> str:
-    """Return what an event says about a broadcast, apart from how it arrived."""
-    fields = asdict(entry.what)
-    return repr([fields[name] for name in fields if name not in ("sender", "hops")])
 
 
 def _is_mark(item: Any) -> bool:

@@ -17,16 +17,11 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from p2pkit.calls.background import Background
 from p2pkit.calls.broadcasts import Broadcasts, Spreads
-from p2pkit.calls.joined_log import (
-    Cause,
-    LoggedMessage,
-    cause_at,
-    cause_of,
-    news_of,
-)
+from p2pkit.calls.joined_log import Cause, LoggedMessage, cause_at, cause_of
 from p2pkit.calls.pending import Pending
 from p2pkit.cluster.control.operations import FollowedOperation
 from p2pkit.cluster.telemetry.causes import Due, LogEntry
+from p2pkit.cluster.telemetry.receipts import news_of
 from p2pkit.cluster.telemetry.reporter import FLIGHT_TIMEOUT_S
 from p2pkit.core import Heard
 from p2pkit.core.driver import VIA_TIMER
@@ -113,8 +108,13 @@ class CallLog:
         self.broadcasts = Broadcasts(spreads, [])
         self._select()
         if origins := list(self._origins()):
-            self.broadcasts = Broadcasts(spreads, origins)
+            self.broadcasts = broadcasts = Broadcasts(spreads, origins)
             self._select()
+            broadcasts.known_before = run.earlier_receipts.of_holders(
+                [entry for entry, _ in origins], broadcasts.informed, self.nodes
+            )
+            if broadcasts.known_before:
+                broadcasts.name_copies(self.parents, operation.texts)
         self.lost = set(filter(self._is_lost, self.parents))
         cause = cause_at("", operation.cause)
         self.is_attack = cause in log.injections

@@ -98,6 +98,7 @@ class Follower:
             operations.release(self.operation)
         built = SummaryBuilder(run, state, call_log)
         summary = built.summary
+        summary.knew = sorted(call_log.broadcasts.known_before)
         _name_cut_links(summary, run.frame_builder)
         gaps = call_log.gaps
         if "late" in gaps and alive and state.logged_until_s < state.deadline_s:
@@ -195,6 +196,9 @@ def _changes(
 ) -> Iterator[Change]:
     """Yield the operation's events and all looks, with the step of each."""
     ids = call_log.broadcasts.ids
+    start_s = min((event.at_s for event in call_log.events), default=call_log.began_s)
+    for node, record in call_log.broadcasts.known_before.items():
+        yield Change(start_s, node, record.event, 0)
     has_looks = log.looks_until_s == inf or call_log.ended_s < log.looks_until_s
     for entry in log.states:
         cause = cause_of(entry)

@@ -17,11 +17,10 @@ from typing import TYPE_CHECKING, Any
 from p2pkit.calls.connections import Connections
 from p2pkit.calls.packets import Carried
 from p2pkit.cluster.telemetry.causes import LogEntry
-from p2pkit.core import Address, Delivered, Heard
+from p2pkit.cluster.telemetry.receipts import Item, item_of, news_of
+from p2pkit.core import Address, Heard
 from p2pkit.core.driver import VIA_TIMER
-from p2pkit.core.events import PassedOn
 from p2pkit.faults import Packet
-from p2pkit.observe.epidemic import receipt_of
 from p2pkit.observe.frames import MAX_SKEW_S
 
 if TYPE_CHECKING:
@@ -38,9 +37,6 @@ _NO_RNG: Any = None  # a rule takes one, but a cut draws nothing
 Cause = tuple[str, int]
 """A node and its number for a receipt or a woken task. A call has no node."""
 
-Item = tuple[str, str]
-"""A broadcast: the class of the events that report it, and its id as text."""
-
 
 def cause_at(node: str, number: int) -> Cause:
     """Return the cause that a node means by a number, be it in a timer or not."""
@@ -50,20 +46,6 @@ def cause_at(node: str, number: int) -> Cause:
 def cause_of(entry: LogEntry) -> Cause:
     """Return the cause of an entry; for a receipt or a wake, the one that it begins."""
     return cause_at(entry.node, entry.cause)
-
-
-def item_of(entry: LogEntry, heard: Heard) -> Item:
-    """Return the broadcast that an event reports; a user's may have any id."""
-    is_relayed = isinstance(entry.what, PassedOn)
-    return Delivered.__name__ if is_relayed else entry.kind, repr(heard.what)
-
-
-def news_of(entry: LogEntry) -> Heard | None:
-    """Return the receipt that an event reports, also at a node that only relays."""
-    event = entry.what
-    if isinstance(event, PassedOn):
-        return Heard(event.what, event.peer, event.hops)
-    return receipt_of(event)
 
 
 @dataclass(eq=False, slots=True)

@@ -115,6 +115,7 @@ class CallSummary(Struct, kw_only=True):
     result_hops: int | None = None  # to the node that gave it, if that is known
     # Nodes that a lookup reached only by other messages, such as pings that it set off
     off_route: list[str] = []
+    knew: list[str] = []  # other nodes that had its rumor before it began
     down: list[str] = []  # the receivers of the messages that were lost as `DOWN`
     held: dict[str, int] = {}  # how many of its messages wait at each paused node
     sentence: str = ""

@@ -136,6 +136,7 @@ def sentence_of(
         until = " before the cluster closed"
     clauses = [
         f"{subject} {_reach(summary, until)}{until}",
+        _known_before(summary),
         *_fates(summary),
         held_back_text(
             [sent.delayed_by for sent in summary.messages], has_arrived=True
@@ -192,6 +193,12 @@ def held_back_text(faults: Sequence[str], *, has_arrived: bool = False) -> str:
     return f"{clause} and arrived late" if has_arrived else clause
 
 
+def _known_before(summary: CallSummary) -> str:
+    count = len(summary.knew)
+    share = "all " if count == summary.others > 1 else ""
+    return f"{share}{counted(count, 'other')} knew it already" if count else ""
+
+
 def _spread(summary: CallSummary) -> str:
     if summary.spread_s is None:
         return ""
@@ -235,7 +242,7 @@ def _finders(summary: CallSummary) -> str:
 def _reach(summary: CallSummary, until: str) -> str:
     if not summary.messages:
         return "sent no message"
-    if not summary.forward:
+    if not summary.forward or (summary.knew and not summary.reached):
         return f"sent {counted(len(summary.messages), 'message')}"
     if summary.has_open_requests and not summary.may_have_more_hops:
         asked = {message.target for message in summary.forward}

@@ -94,7 +94,7 @@ GOSSIP = Description(
     drawing=Drawing(
         lambda _: Look(),
         Chart("Spread of the latest rumor"),
-        colors=spread_drawing.BROADCAST_COLORS,
+        colors=spread_drawing.BROADCAST_COLORS | {spread_drawing.KNEW: "cyan"},
         combine=spread_drawing.draw_broadcast,
     ),
     colors=("Tell", "Known", "Digest", "Want"),

@@ -6,6 +6,7 @@ from array import array
 from bisect import bisect_left
 from collections.abc import Callable, Iterable, Sequence
 from copy import copy
+from math import inf
 from typing import Any
 
 from p2pkit.cluster.backends.carrier import HONEST_KIND
@@ -225,6 +226,10 @@ class Uptime:
             self._started_s.setdefault(node.name, now_s)
         elif node.name in self._started_s:
             self._ended_s += now_s - self._started_s.pop(node.name)
+
+    def started_s(self, name: str) -> float:
+        """Return when a node last started; infinity if it is dead."""
+        return self._started_s.get(name, inf)
 
     def total_s(self, now_s: float) -> float:
         """Return the total so far."""

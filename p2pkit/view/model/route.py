@@ -42,6 +42,7 @@ MAX_LISTED = 3
 
 CALLER_COLOR = HUES["orange"]
 IDLE_COLOR = "#c5ccd6"
+KNEW_COLOR = HUES["cyan"]
 OUTSIDER_PLACE = -1.0, -1.0
 NODE_COLORS = ROLE_COLORS | {"useful": HUES["blue"], "lost": IDLE_COLOR}
 """The color of a node, by the role of the message that reached it."""
@@ -50,6 +51,7 @@ FILL_LEGEND = (
     Swatch("dot", NODE_COLORS["useful"], "reached"),
     Swatch("dot", NODE_COLORS["wasted"], "reached needlessly"),
     Swatch("dot", NODE_COLORS["other"], "reached off the route"),
+    Swatch("dot", KNEW_COLOR, "knew it already"),
     Swatch("dot", IDLE_COLOR, "not reached"),
 )
 
@@ -142,6 +144,7 @@ def route_of(summary: CallSummary, nodes: int = 0) -> Route:
     fills = {
         sent.target: NODE_COLORS[sent.role] for sent in summary.forward if sent.is_first
     }
+    fills |= dict.fromkeys(summary.knew, KNEW_COLOR)
     ends = dict.fromkeys(summary.finders, ROLE_COLORS["result"])
     ends[summary.origin] = CALLER_COLOR
     involved = {name for arrow in arrows if not arrow.recedes for name in arrow[:2]}

@@ -70,7 +70,7 @@ def draw_by_hop(sheet: Sheet, names: Sequence[str]) -> None:
         draw(sheet) for draw in layouts
     ):
         _draw_bars(sheet)
-    reached = _reached(forward)
+    reached = _reached(forward) | {*summary.knew}
     idle = sorted(name for name in names if name not in reached)
     _draw_idle(sheet, idle, summary.others - len(reached - {summary.origin}))
 
@@ -81,15 +81,15 @@ def _reached(forward: Sequence[CallMessage]) -> set[str]:
 
 
 def _draw_idle(sheet: Sheet, names: Sequence[str], count: int) -> None:
-    if count <= 0:
-        return
     y = HEIGHT - 14
     fate = "not seen reached" if sheet.summary.is_lower_bound else "not reached"
     if not sheet.summary.is_complete:
         fate = "not reached so far"
-    label = f"{count:,} {fate}"
-    sheet.ground.append(heading(MARGIN, y, label))
-    if count > MAX_IDLE_NODES or count != len(names):  # some have come or gone since
+    counts = {"knew it already": len(sheet.summary.knew), fate: count}
+    label = ", ".join(f"{n:,} {words}" for words, n in counts.items() if n > 0)
+    if label:
+        sheet.ground.append(heading(MARGIN, y, label))
+    if not 0 < count <= MAX_IDLE_NODES or count != len(names):  # some have come or gone
         return
     left = 2 * MARGIN + text_width(label, 12)
     widths = [text_width(name, IDLE_FONT_PX) + 5 * IDLE_RADIUS for name in names]
