@@ -1,7 +1,6 @@
 """What the ledger records: downloads, attempts, and where each attempt was seen."""
 
 from collections.abc import Iterable, Sequence
-from enum import IntEnum
 from pathlib import Path
 from typing import Any
 
@@ -11,17 +10,6 @@ from msgspec import structs
 from p2pkit.classroom.grading.notebooks import digest
 from p2pkit.classroom.grading.settings import Settings
 from p2pkit.classroom.grading.submissions.platforms import Label
-
-ATTACHMENTS = ".pdf", ".docx", ".odt", ".png", ".jpg", ".jpeg", ".svg", ".pcapng"
-"""The endings of reports, pictures and captures, which replace no notebook."""
-
-
-class Substance(IntEnum):
-    """What a file holds; a higher one counts before a lower one."""
-
-    HANDOUT = 1
-    ATTACHMENT = 2
-    WORK = 3
 
 
 class Download(msgspec.Struct, frozen=True):
@@ -77,12 +65,6 @@ class Attempt(msgspec.Struct, frozen=True):
     @property
     def is_unread(self) -> bool:
         return self.sightings[-1].is_unread
-
-    @property
-    def substance(self) -> Substance:
-        if self.is_unread and self.path.suffix.lower() in ATTACHMENTS:
-            return Substance.ATTACHMENT
-        return Substance.HANDOUT if self.is_untouched else Substance.WORK
 
     @property
     def label(self) -> Label:
