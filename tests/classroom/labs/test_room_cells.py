@@ -4,6 +4,9 @@ import os
 import socket
 import subprocess
 import sys
+from collections import Counter
+from contextlib import ExitStack
+from time import strftime
 
 import pytest
 from nbformat.v4 import new_code_cell, new_notebook
@@ -14,7 +17,7 @@ from p2pkit.classroom.labs import LabSession, find
 from p2pkit.classroom.labs.check_report import NO_PICTURES
 from p2pkit.classroom.labs.lab1_gossip.wire import MAX_IDS, rumor_id
 from p2pkit.classroom.labs.modules import LOADED_MODULE
-from p2pkit.core import format_address, topologies
+from p2pkit.core import Heard, format_address, topologies
 from tests.classroom.labs.solutions import COURSE
 from tests.classroom.labs.solved_classes import NODES, names_of, solved
 from tests.repository import tree
@@ -69,6 +72,27 @@ def test_the_cell_joins_a_room(slug, monkeypatch):
 
         with names["demo_me"]:
             assert room["Mia"].state == "alive"
+
+
+@pytest.mark.slow
+def test_lab_1_spreads_a_new_rumor_each_time_that_its_cell_runs(monkeypatch):
+    slug = "lab1_gossip"
+    monkeypatch.setattr(LabSession, "can_join", lambda *_: True)
+    names = solved_names(slug)
+    with Room(solved(slug), seed=1, **ROOMS[slug]) as room, ExitStack() as guests:
+
+        def rumors_at_all_others():
+            receipts = [x for x in room.trace.of(Heard) if x.node != "Mia"]
+            counts = Counter(record.event.what for record in receipts)
+            return sum(count == len(room) - 1 for count in counts.values())
+
+        for runs in 1, 2:
+            exec(room_cell(slug, room.address, room.code), names)
+            guests.enter_context(names["demo_me"])
+            second = strftime("%S")
+
+            room.wait_until(lambda _, runs=runs: rumors_at_all_others() == runs)
+            room.wait_until(lambda _, second=second: strftime("%S") != second)
 
 
 @pytest.mark.slow
