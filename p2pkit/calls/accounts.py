@@ -26,12 +26,16 @@ def copies_on_wire(message: LoggedMessage) -> int:
 def account_of(
     run: ClusterRun, by_logged: Mapping[LoggedMessage, CallMessage]
 ) -> Account:
-    """Return the packets and bytes of these messages; for TCP, an estimate."""
+    """Return the packets and bytes of these messages; for TCP, an estimate.
+
+    It also gives each `CallMessage` its size.
+    """
     account = Account(parts=dict.fromkeys(PARTS, 0))
     parts = account.parts
     costs = costs_of(run, (message.carried() for message in by_logged))
     for (message, call_message), cost in zip(by_logged.items(), costs, strict=True):
-        wire_bytes = cost.wire_bytes
+        wire_bytes = call_message.wire_bytes = cost.wire_bytes
+        call_message.arrived_bytes = wire_bytes * len(message.receipts)
         account.is_estimate |= "TCP" in cost.layers
         copies = copies_on_wire(message)
         if not copies:

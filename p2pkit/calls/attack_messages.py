@@ -4,7 +4,6 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
 from p2pkit.calls.joined_log import LoggedMessage
-from p2pkit.calls.packets import costs_of
 from p2pkit.calls.summary import CallMessage
 
 if TYPE_CHECKING:
@@ -22,10 +21,7 @@ def mark_attack(
     before its children.
     """
     owners: dict[LoggedMessage | None, str] = {None: ""}  # of the address at its root
-    costs = costs_of(run, (message.carried() for message in call_messages))
-    for (message, marked), cost in zip(call_messages.items(), costs, strict=True):
-        marked.wire_bytes = cost.wire_bytes
-        marked.arrived_bytes = cost.wire_bytes * len(message.receipts)
+    for message, marked in call_messages.items():
         if source := message.sent.claimed:
             marked.claimed = run.frame_builder.names.find(source) or message.source
         owners[message] = marked.claimed or owners[parents[message]]

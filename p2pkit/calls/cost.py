@@ -6,7 +6,7 @@ those of a capture, in which ``cost_packets.py`` finds these messages.
 
 import logging
 import os
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from typing import TYPE_CHECKING, Any
@@ -17,7 +17,7 @@ from p2pkit.calls.call_log import CallLog
 from p2pkit.calls.cost_notes import Caveats, not_awaited
 from p2pkit.calls.cost_packets import Selection
 from p2pkit.calls.measured_calls import MeasuredCall, summarize_calls, wait_for_calls
-from p2pkit.calls.summary import Account
+from p2pkit.calls.summary import Account, CallMessage
 from p2pkit.calls.summary_text import gap_notes
 from p2pkit.cluster.options import is_in_sweep, require_seconds
 from p2pkit.cluster.packets.capture import empty_packets
@@ -38,6 +38,14 @@ _DELAYED_ACK_S = 0.25
 
 _MAX_TRANSIT_S = 1.0
 """A longer time in transit is taken for a queue or a pause, and not for latency."""
+
+_LOAD = (
+    "sent_messages",
+    "received_messages",
+    "for_others",
+    "sent_bytes",
+    "received_bytes",
+)
 
 _NO_PACKETS = (
     "virtual time has no packets: read cost.calls() or cost.parts, or make the cluster "
@@ -71,6 +79,9 @@ class Cost:
         self._packets = packets
         self._total = Account()
         self._rows: list[dict[str, Any]] = []
+        self._nodes: list[str] = []
+        self._messages: list[list[CallMessage]] = []  # those billed to each row
+        self._captured_bytes: dict[str, Counter[str]] = {}  # by column, then by node
         self.parts: dict[str, int] = {}
         self.is_lower_bound = False
         self.notes: list[str] = []
@@ -108,6 +119,37 @@ class Cost:
         table["result"] = pandas.Series(results, dtype=object)
         may_be_missing = "took_s", "result_s", "spread_s", "result_hops"
         return table.astype(dict.fromkeys(may_be_missing, float))
+
+    def per_node(self) -> "pd.DataFrame":
+        """Return a table of the block's load, with one row for each node.
+
+        A sender that is no node, such as an attacker, gets a row after theirs.
+
+        Returns
+        -------
+        pandas.DataFrame
+            `node`, `sent_messages`, `received_messages`, `sent_bytes`,
+            `received_bytes` and `for_others`: how many of the received messages
+            belong to calls of other nodes.
+        """
+        self._require_measured()
+        counts = defaultdict[str, Counter[str]](Counter)
+        for row, messages in zip(self._rows, self._messages, strict=True):
+            for message in messages:
+                counts["sent_messages"][message.source] += 1
+                counts["sent_bytes"][message.source] += message.wire_bytes
+                copies = message.arrived_bytes // message.wire_bytes
+                counts["received_messages"][message.target] += copies
+                counts["received_bytes"][message.target] += message.arrived_bytes
+                if message.target != row["node"]:
+                    counts["for_others"][message.target] += copies
+        counts.update(self._captured_bytes)
+        nodes = list(dict.fromkeys([*self._nodes, *counts["sent_bytes"]]))
+        columns = {name: [counts[name][node] for node in nodes] for name in _LOAD}
+        table: pd.DataFrame = load("pandas", "view").DataFrame(
+            {"node": nodes} | columns
+        )
+        return table
 
     def _require_measured(self) -> None:
         if not self.parts:
@@ -203,6 +245,8 @@ def measure_cost(
     if selection:
         selection.save(cost.packets)
         accounts = selection.accounts()
+        cost._captured_bytes["sent_bytes"] = selection.sent_bytes
+        cost._captured_bytes["received_bytes"] = selection.received_bytes
         for note, numbers in selection.gaps():
             caveats.add(note, numbers)
         for number, call in enumerate(calls):
@@ -211,6 +255,7 @@ def measure_cost(
                 shown.captured = len(call.billed), accounts[number]
     else:
         accounts = [_computed(cluster, call) for call in calls]
+    cost._nodes = [record.name for record in run.records]
     _fill_in(cost, calls, accounts, caveats)
     cost.notes += not_awaited(ending.call_logs, cluster.now())
     cost.notes += gap_notes((), ending.log.class_error)
@@ -238,6 +283,7 @@ def _fill_in(
     for number, (call, account) in enumerate(zip(calls, accounts, strict=True)):
         is_lower_bound = number in caveats.lower_bounds or call.shares_messages
         cost._rows.append(_row(call, account, is_lower_bound=is_lower_bound))
+        cost._messages.append(list(call.billed.values()))
 
 
 def _row(call: MeasuredCall, account: Account, is_lower_bound: bool) -> dict[str, Any]:

@@ -35,15 +35,20 @@ class _Copy(NamedTuple):
     message: LoggedMessage
     is_lost: bool
     call: int
-    is_duplicate: bool
+    number: int  # from 0; a fault has added the later ones
 
 
 class Selection:
-    """The packets of a finished capture that some calls have caused."""
+    """The packets of a finished capture that some calls have caused.
+
+    `accounts` also fills in the `sent_bytes` and `received_bytes` of each node.
+    """
 
     def __init__(
         self, run: ClusterRun, capture: Packets, calls: Sequence[MeasuredCall]
     ) -> None:
+        self.sent_bytes = Counter[str]()
+        self.received_bytes = Counter[str]()
         self._run = run
         self._calls = calls
         self._capture = capture
@@ -140,7 +145,7 @@ class Selection:
                 for copy in range(copies):
                     part = WASTE if copy else call_message.part
                     wanted[key].append(
-                        _Copy(seen_s, part, message, is_lost, number, copy > 0)
+                        _Copy(seen_s, part, message, is_lost, number, copy)
                     )
         return wanted
 
@@ -158,18 +163,37 @@ class Selection:
         accounts = [Account(parts=dict.fromkeys(PARTS, 0)) for _ in self._calls]
         wire = self._reading.records.wire.tolist()
         for copy, packets in self._datagrams():
-            _add_datagram(accounts[copy.call], copy, [wire[x] for x in packets])
+            self._add_datagram(accounts[copy.call], copy, [wire[x] for x in packets])
         for copy in self._rebuilt:
-            _add_datagram(accounts[copy.call], copy, [len(_frame(copy.message))])
+            self._add_datagram(accounts[copy.call], copy, [len(_frame(copy.message))])
         self._add_segments(accounts, wire)
         costs = costs_of(self._run, (sent.carried() for _, sent in self._dropped))
-        for (call, _), cost in zip(self._dropped, costs, strict=True):
+        for (call, message), cost in zip(self._dropped, costs, strict=True):
             accounts[call].dropped_bytes += cost.wire_bytes
+            self.sent_bytes[message.source] += cost.wire_bytes
         return accounts
+
+    def _add_datagram(self, account: Account, copy: _Copy, sizes: list[int]) -> None:
+        message = copy.message
+        payload_bytes = message.sent.what[1]
+        wire_bytes = sum(sizes)
+        account.packets += len(sizes)
+        account.parts[copy.part] += payload_bytes
+        account.parts[HEADERS] += wire_bytes - payload_bytes
+        if copy.number:
+            account.duplicated_bytes += wire_bytes
+        else:
+            self.sent_bytes[message.source] += wire_bytes
+        if copy.number < len(message.receipts):
+            self.received_bytes[message.target] += wire_bytes
 
     def _add_segments(self, accounts: list[Account], wire: list[int]) -> None:
         payload = self._reading.headers.payload_bytes.tolist()
+        names = self._segments.names
+        ends = self._reading.endpoints
         for packet, call in self._segments.owners.items():
+            self.sent_bytes[names[ends.source[packet]]] += wire[packet]
+            self.received_bytes[names[ends.destination[packet]]] += wire[packet]
             accounts[call].packets += 1
             accounts[call].parts[HEADERS] += wire[packet] - payload[packet]
         # What is no message's payload is framing, or was retransmitted.
@@ -256,16 +280,6 @@ class Selection:
             at_ns = self._reading.began_ns + round(message.sent.at_s * 1e9)
             frame = _frame(message)
             yield at_ns, len(frame), frame, f"{message.claimed} > {message.target}"
-
-
-def _add_datagram(account: Account, copy: _Copy, packet_sizes: list[int]) -> None:
-    payload_bytes = copy.message.sent.what[1]
-    wire_bytes = sum(packet_sizes)
-    account.packets += len(packet_sizes)
-    account.parts[copy.part] += payload_bytes
-    account.parts[HEADERS] += wire_bytes - payload_bytes
-    if copy.is_duplicate:
-        account.duplicated_bytes += wire_bytes
 
 
 def _frame(injected: LoggedMessage) -> bytes:

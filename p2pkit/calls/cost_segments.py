@@ -54,6 +54,8 @@ class Segments:
         By call, the payload of those packets; several calls may share one.
     injected : set
         The clients of the crafted streams that the capture has.
+    names : list
+        The name of each endpoint; also of clients that the capture cannot name.
     """
 
     def __init__(
@@ -63,6 +65,7 @@ class Segments:
         self.data_bytes = Counter[int]()
         self.injected = set[Address]()
         self._reading = capture.reading
+        self.names = list(self._reading.hosts)
         self._at_s = self._reading.at_s
         self._addresses = self._reading.endpoints.addresses
         self._by_client = defaultdict[Address, list[_Connection]](list)
@@ -120,6 +123,7 @@ class Segments:
                     connection.opener = connection.closer = call
                     connection.is_injected = True
                     self.injected.add(client)
+                    self.names[self._addresses.index(client)] = message.source
 
     def _latest(self, act: LogEntry) -> _Connection | None:
         """Return the connection of an act; a client's address may be used again."""
@@ -140,6 +144,7 @@ class Segments:
             source = attempt.segments[0].source
             name = self._reading.hosts[source]
             if name in (dial.node, self._reading.endpoints.texts[source]):
+                self.names[source] = dial.node
                 return attempts.pop(index)
         return None
 

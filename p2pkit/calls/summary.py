@@ -51,12 +51,12 @@ class CallMessage(Struct, kw_only=True, gc=False):
     loss: str = ""  # why it was lost, if that is its role; a trace does not say
     held_by: str = ""  # the fault that has stalled its stream; it may yet arrive
     delayed_by: str = ""  # the same, once it has arrived
+    wire_bytes: int = 0  # with headers; 0 if it is from a trace
+    arrived_bytes: int = 0  # of all its copies
     # Only in an attack
     claimed: str = ""  # the owner of its source address, if the attacker has sent it
     is_answer: bool = False  # it goes to the address that its chain of causes claimed
     refusal: str = ""  # why its receiver dropped it; its role is then ``lost``
-    wire_bytes: int = 0
-    arrived_bytes: int = 0  # of all its copies
 
     @property
     def drawn_role(self) -> Role:
