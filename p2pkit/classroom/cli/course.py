@@ -3,6 +3,7 @@
 import os
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
@@ -13,6 +14,8 @@ if TYPE_CHECKING:
     from p2pkit.classroom.grading.settings import Settings
     from p2pkit.classroom.grading.submissions.downloads import Remark
     from p2pkit.classroom.grading.submissions.finding import Collection
+    from p2pkit.classroom.grading.submissions.ledger import Ledger
+    from p2pkit.classroom.lab_files.rosters import Roster
 
 
 def path_option(name: str, metavar: str, text: str) -> Any:
@@ -73,10 +76,7 @@ class Classroom:
         self.roster = roster_in(path, settings.column) if path else None
         self.ids = self.roster.ids if self.roster else None
         self.notes = list(self.roster.notes if self.roster else ())
-        # A student who has left the course may still be in the settings and tables.
-        self.known_ids = self.ids and [*self.ids, *self._former_ids()]
-        settings.validate(self.slugs, self.known_ids)
-        self.sheets = {}
+        self.sheets: dict[str, Roster] = {}
         for slug, lab in settings.labs.items():
             if lab.gradebook is None:
                 continue
@@ -86,25 +86,58 @@ class Classroom:
             headings = self.roster.headings
             column = headings[self.roster.column] if headings else ""
             self.sheets[slug] = roster_in(lab.gradebook, column)
+        # A student who has left the course may still be in the settings and tables.
+        self.known_ids = self.ids and [*self.ids, *self._former_ids()]
+        for slug, sheet in self.sheets.items():
+            if self.known_ids and sheet.is_anonymous:
+                self.known_ids += sheet.ids
+                self._require_anonymous_extensions(slug, sheet)
+        settings.validate(self.slugs, self.known_ids)
 
-    def _former_ids(self) -> list[str]:
+    def _require_anonymous_extensions(self, slug: str, sheet: Roster) -> None:
+        from p2pkit.core import LabError
+
+        if named := sorted(self.settings.lab(slug).extensions.keys() - {*sheet.ids}):
+            reason = (
+                f"the submissions of {slug} are anonymous, so the extensions of "
+                f"{', '.join(named)} cannot apply: grant them in Moodle instead, and "
+                "download the worksheet again"
+            )
+            raise LabError(reason)
+
+    @cached_property
+    def ledger(self) -> Ledger | None:
+        """The ledger of the output folder, if anything has been graded."""
         from p2pkit.classroom.grading.submissions.ledger import Ledger
 
-        if not (self.settings.out / "ledger/index.json").is_file():
-            return []
+        out = self.settings.out
+        return Ledger(out) if (out / "ledger/index.json").is_file() else None
+
+    def _former_ids(self) -> list[str]:
+        from p2pkit.classroom.lab_files.rosters import ANONYMOUS
+
         enrolled = {student.casefold() for student in self.ids or ()}
-        known = Ledger(self.settings.out).students
         return sorted(
-            student for student in known if student.casefold() not in enrolled
+            student
+            for student in (self.ledger.students if self.ledger else ())
+            if student.casefold() not in enrolled and not ANONYMOUS.fullmatch(student)
         )
 
     def overrides(self) -> Overrides:
         """Return the rows of the teacher's table of overrides."""
         from p2pkit.classroom.grading.overrides import overrides_in
+        from p2pkit.classroom.lab_files.rosters import anonymous_ids
 
-        if path := self.settings.overrides:
-            return overrides_in(path, self.course, self.known_ids)
-        return {}
+        if self.settings.overrides is None:
+            return {}
+        revealed = {
+            alias: student
+            for sheet in filter(None, [self.roster, *self.sheets.values()])
+            for student, alias in anonymous_ids(sheet).items()
+            if alias != student
+        }
+        known = self.known_ids and [*self.known_ids, *revealed]
+        return overrides_in(self.settings.overrides, self.course, known, revealed)
 
     def collection(self) -> Collection:
         """Return the reader of this class's downloads."""

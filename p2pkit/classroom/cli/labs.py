@@ -111,10 +111,8 @@ def release(
     With a roster, each student gets a folder of personal notebooks, whose parameters
     derive from the course secret. Without one, the notebooks are generic.
     """
-    from p2pkit.classroom.grading.reports.exports import handout_zip
     from p2pkit.classroom.lab_files import Course
     from p2pkit.classroom.lab_files import release as write_released
-    from p2pkit.classroom.lab_files.release import release_to_all
     from p2pkit.classroom.lab_files.verify import require_unsolved
     from p2pkit.classroom.labs.lab import require_secret
     from p2pkit.core.value_text import counted
@@ -144,24 +142,50 @@ def release(
         paths = write_released(sources, target, student or "", secret, chosen)
         say(f"{counted(len(paths), 'lab')} in {target}")
         return
-    group = Classroom(settings)
+    _release_to_class(Classroom(settings), slugs, target, secret, archive)
+
+
+def _release_to_class(
+    group: Classroom,
+    slugs: Sequence[str] | None,
+    target: Path,
+    secret: str,
+    archive: Path | None,
+) -> None:
+    """Write each student's notebooks, and an `archive` for the first lab's platform."""
+    from p2pkit.classroom.grading.reports.exports import handout_zip
+    from p2pkit.classroom.grading.reports.moodle_folders import handout_folders
+    from p2pkit.classroom.lab_files.release import release_to_all
+    from p2pkit.classroom.lab_files.verify import require_unsolved
+    from p2pkit.core.value_text import counted
+    from p2pkit.runtime.files import save_file
+
     assert group.roster is not None
     for line in group.notes:
         warn(line)
-    students = group.roster.ids
     chosen = slugs or group.slugs
+    for slug in chosen if len(chosen) > 1 else ():
+        if slug in group.sheets and group.sheets[slug].is_anonymous:
+            fail(f"the students of {slug} have anonymous ids: release it by itself")
+    sheet = group.sheets.get(chosen[0], group.roster)
+    students = sheet.ids if sheet.is_anonymous else group.roster.ids
     require_unsolved(group.course, chosen)
     _report_cuts(group.course, chosen)
     with progress("releasing", len(students)) as advance:
         for recipient in release_to_all(group.course, target, students, secret, chosen):
             advance(recipient)
     say(f"{counted(len(students), 'student')} in {target}")
-    if archive:
-        from p2pkit.runtime.files import save_file
-
-        sheet = group.sheets.get(chosen[0], group.roster)
-        save_file(archive, handout_zip(target, chosen, sheet))
-        say(f"wrote {archive}")
+    if archive is None:
+        return
+    attempts = group.ledger.attempts.values() if group.ledger else ()
+    folders = handout_folders(sheet, chosen[0], group.settings.group_ids, attempts)
+    save_file(archive, handout_zip(target, chosen, folders))
+    say(f"wrote {archive}")
+    if left_out := sorted(set(sheet.ids).difference(*folders.values())):
+        warn(
+            f"{archive} has nothing for {', '.join(left_out)}, who have no single "
+            f"group in Moodle: give them one, or their notebooks from {target}"
+        )
 
 
 def _report_cuts(course: Course, slugs: Sequence[str], effect: str = "") -> None:

@@ -32,6 +32,7 @@ from p2pkit.classroom.grading.submissions.platforms import parse_time
 from p2pkit.classroom.grading.submissions.register import Register
 from p2pkit.classroom.grading.submissions.times import UNKNOWN, Upload, upload_number
 from p2pkit.classroom.lab_files.release import Course
+from p2pkit.classroom.lab_files.rosters import anonymous_ids
 from p2pkit.core import LabError
 
 NOT_RUN = "not graded yet: run p2pkit grade without --lab; it needs no download"
@@ -135,11 +136,16 @@ class GradesFolder:
         """Yield the work that is named or has no result, and its results' folder."""
         ids = {attempt.id for attempt in named}
         slugs = self.course.slugs
+        aliases = {
+            slug: anonymous_ids(sheet) for slug, sheet in self.register.sheets.items()
+        }
         for (student, slug), history in sorted(self.histories.items()):
             counts = history.counts
             path = counts and self.ledger.file(counts)
             if counts and path and slug in slugs:
                 work = history.submission(student, path)
+                theirs = map(aliases.get(slug, {}).get, work.team or [student])
+                work = structs.replace(work, aliases=tuple(filter(None, theirs)))
                 is_named = any(attempt.id in ids for attempt in history.attempts)
                 record = self.ledger.record(counts, work)
                 is_refused = record and record.result.has(NeedsPersonal)

@@ -72,6 +72,7 @@ class Submission(msgspec.Struct, frozen=True):
     student: str
     slug: str  # the lab
     team: tuple[str, ...] = ()  # all authors, if there are several
+    aliases: tuple[str, ...] = ()  # the authors' ids while Moodle hid their names
 
     @property
     def name(self) -> str:

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from p2pkit.classroom.lab_files.release import Course
-from p2pkit.classroom.lab_files.rosters import STUDENT
+from p2pkit.classroom.lab_files.rosters import ANONYMOUS, STUDENT
 from p2pkit.classroom.lab_files.tables import (
     WORKBOOK,
     Rows,
@@ -70,6 +70,7 @@ class Override(NamedTuple):
     late_days: int | None = None  # replaces the value from the platform's time
     comment: str = ""
     attempt: str = ""  # the id of the attempt that it was made for, if the row has one
+    alias: str = ""  # the anonymous id in the row, once Moodle has revealed the student
 
     @property
     def is_final(self) -> bool:
@@ -84,7 +85,7 @@ class Override(NamedTuple):
 
     def key(self, student: str, slug: str) -> str:
         """Identify the row by its values, so that a comment may be reworded."""
-        text = f"{student.casefold()} {slug} {self}"
+        text = f"{(self.alias or student).casefold()} {slug} {self}"
         return f"{text} {self.comment}" if text.endswith("a comment") else text
 
     def __str__(self) -> str:
@@ -117,12 +118,15 @@ class Sheet(NamedTuple):
 
 
 def overrides_in(
-    path: Path, course: Course, students: Sequence[str] | None = None
+    path: Path,
+    course: Course,
+    students: Sequence[str] | None = None,
+    revealed: Mapping[str, str] | None = None,
 ) -> Overrides:
     """Read a table with the headings in `COLUMNS`; student and lab are required.
 
     All sheets of a workbook are read. Raises `LabError`, naming the row, for anything
-    that it cannot apply for certain.
+    that it cannot apply for certain. `revealed` has the students by anonymous id.
     """
     slugs = course.slugs
     overrides: dict[tuple[str, str], list[Override]] = {}
@@ -132,6 +136,9 @@ def overrides_in(
                 student = _match_known(cells.get("student", ""), students, "student")
                 slug = _match_known(cells.get("lab", ""), slugs, "lab")
                 row = override_of(cells, slug, course)
+                if revealed and student in revealed:
+                    row = row._replace(alias=student)
+                    student = revealed[student]
                 earlier = overrides.setdefault((student, slug), [])
                 _reject_clash(row, earlier)
                 earlier.append(row)
@@ -313,7 +320,7 @@ def _reject_clash(row: Override, earlier: Sequence[Override]) -> None:
 
 
 def _match_known(text: str, known: Sequence[str] | None, what: str) -> str:
-    if known is None and STUDENT.fullmatch(text):
+    if known is None and (STUDENT.fullmatch(text) or ANONYMOUS.fullmatch(text)):
         return text
     for name in known or ():
         if name.casefold() == text.casefold():

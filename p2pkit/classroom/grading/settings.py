@@ -73,6 +73,8 @@ class Settings(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     labs: dict[str, LabSettings] = {}
     attempts: dict[str, Literal["counts", "ignore"]] = {}  # the teacher's choice, by id
     server_timezone: str = ""  # of the dates inside Moodle's zip files
+    # Moodle's id of each group, by its name; 0 for the students without a group
+    group_ids: dict[str, Annotated[int, Meta(ge=0)]] = {}
 
     @property
     def zone(self) -> tzinfo | None:

@@ -29,6 +29,9 @@ MAIL_HEADINGS = plain_words("email mail emailaddress emailadresse adressedecourr
 PARTICIPANT = re.compile(r"(?:Participant|Teilnehmer|Deelnemer)\D{0,8}(\d+)")
 """The first cell of a row in Moodle's worksheet; its number differs by assignment."""
 
+ANONYMOUS = re.compile(r"Participant \d+", re.IGNORECASE)
+"""The id of a student in a worksheet without names, whatever its language."""
+
 ROLE_HEADINGS = plain_words("role roles rolle rollen")
 STAFF_ROLES = plain_words(
     "instructor teacher ta teachingassistant reader grader observer designer trainerin"
@@ -118,6 +121,11 @@ class Roster(NamedTuple):
         )
 
     @property
+    def is_anonymous(self) -> bool:
+        """Whether the table is Moodle's worksheet for anonymous submissions."""
+        return any(ANONYMOUS.fullmatch(student.id) for student in self.students[:1])
+
+    @property
     def ids(self) -> list[str]:
         """The ids of all students."""
         return [student.id for student in self.students]
@@ -132,6 +140,9 @@ def roster_in(path: Path, column: str = "") -> Roster:
     readings = [rows for rows in tables_in(path) if any(map(any, rows))]
     if not readings:
         raise _empty_error(path)
+    for rows in readings:
+        if anonymous := _anonymous_worksheet(rows, column):
+            return anonymous
     tables = [table for rows in readings if (table := _table(rows, column))]
     if not tables:
         return _from_id_list(path, readings, column)
@@ -156,6 +167,32 @@ def participant_in(roster: Roster, student: Student) -> str:
         if index == 0 or plain_word(heading) in ("identifier", "id")
     )
     return next((match[1] for match in matches if match), "")
+
+
+def anonymous_ids(sheet: Roster) -> dict[str, str]:
+    """Return the id that each student of a worksheet has while names are hidden."""
+    return {
+        student.id: f"Participant {number}"
+        for student in sheet.students
+        if (number := participant_in(sheet, student))
+    }
+
+
+def _anonymous_worksheet(rows: Rows, column: str) -> Roster | None:
+    """Return Moodle's worksheet if it has no ids, and a status in place of names."""
+    id_headings = ID_HEADINGS | MAIL_HEADINGS | {plain_word(column)} - {""}
+    for index, headings in enumerate(rows[:MAX_TITLE_ROWS]):
+        words = [plain_word(heading) for heading in headings[1:]]
+        if words[:1] != ["status"] or id_headings.intersection(words):
+            continue
+        students = {
+            match[1]: Student(f"Participant {match[1]}", tuple(row))
+            for row in rows[index + 1 :]
+            if (match := PARTICIPANT.fullmatch(_cell(row, 0)))
+        }
+        if students:
+            return Roster(tuple(students.values()), tuple(headings))
+    return None
 
 
 def _table(rows: Rows, column: str) -> tuple[Rows, int] | None:

@@ -12,6 +12,7 @@ from openpyxl import Workbook
 
 from p2pkit.classroom.cli.course import Classroom
 from p2pkit.classroom.grading.reports.exports import handout_zip
+from p2pkit.classroom.grading.reports.moodle_folders import handout_folders
 from p2pkit.classroom.grading.running.batch import Batch, Outcome
 from p2pkit.classroom.grading.settings import settings_in
 from p2pkit.classroom.grading.submissions.register import names_in
@@ -47,7 +48,8 @@ def set_up(term: Term, platform: str, settings: str = "") -> str:
 def write_handout(term: Term) -> str:
     for one in ADA, BEN:
         term.write(f"handout/{one.login}/{LAB}.ipynb", notebook(0))
-    data = handout_zip(Path("handout"), [LAB], Classroom(settings_in()).roster)
+    folders = handout_folders(Classroom(settings_in()).roster, LAB, {}, ())
+    data = handout_zip(Path("handout"), [LAB], folders)
     Path("handout.zip").write_bytes(data)
     return "handout.zip"
 

@@ -8,11 +8,12 @@ from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 
 from p2pkit.classroom.grading.gradebook import Grade
-from p2pkit.classroom.grading.reports.feedback import summary
+from p2pkit.classroom.grading.reports import moodle_folders
+from p2pkit.classroom.grading.reports.feedback import retitled, summary
 from p2pkit.classroom.grading.reports.spreadsheets import IdentityColumns, Table
 from p2pkit.classroom.grading.submissions.downloads import OUTGOING
 from p2pkit.classroom.grading.submissions.platforms import COLUMNS
-from p2pkit.classroom.grading.submissions.register import full_name
+from p2pkit.classroom.grading.submissions.register import Register
 from p2pkit.classroom.lab_files.rosters import Roster, Student, participant_in
 from p2pkit.classroom.lab_files.tables import plain_word, plain_words
 from p2pkit.core import LabError
@@ -378,13 +379,13 @@ def _scaled(grade: Grade, maximum: float | None) -> str:
 def feedback_zip(
     grades: Sequence[Grade],
     pages: Mapping[str, str],
-    sheet: Roster | None,
+    register: Register,
     notes: list[str],
 ) -> bytes:
     """Return the feedback pages of one lab, named as the download's platform expects.
 
     `pages` holds the page of each student. Students whose page the platform cannot
-    receive this way are named in `notes`.
+    receive this way are named in `notes`. Returns no bytes if Moodle can receive none.
     """
     slug = grades[0].result.lab
     platforms = list(filter(None, (grade.entry.label.platform for grade in grades)))
@@ -392,11 +393,8 @@ def feedback_zip(
     if platform == "gradescope":
         return _autograder_zip(grades, notes)
     if platform == "moodle":
-        paths = _moodle_paths(grades, sheet or Roster(()))
-    else:
-        paths = {
-            grade.result.student: _feedback_path(grade, platform) for grade in grades
-        }
+        return _moodle_zip(grades, pages, register, notes)
+    paths = {grade.result.student: _feedback_path(grade, platform) for grade in grades}
     files: dict[str, str | bytes] = {}
     left_out = []
     for student, path in paths.items():
@@ -425,8 +423,6 @@ def _feedback_path(grade: Grade, platform: str) -> str:
     if label.platform != platform or not grade.entry.is_own:
         return ""
     match platform:
-        case "moodle":
-            return f"{label.text}_assignsubmission_file_/{name}"
         case "canvas":
             return label.entry
         case "brightspace" if label.own:
@@ -438,21 +434,26 @@ def _feedback_path(grade: Grade, platform: str) -> str:
     return ""
 
 
-def _moodle_paths(grades: Sequence[Grade], sheet: Roster) -> dict[str, str]:
-    """Return the path of each page, from its submission or else from the worksheet."""
-    folders = {student.id: moodle_folder(sheet, student) for student in sheet.students}
-    numbers = _participants(sheet)
-    submitted = {grade.entry.label.number for grade in grades if grade.entry.is_own}
-    is_labs_sheet = not submitted.isdisjoint(numbers - {""})
-    paths = {}
-    for grade in grades:
-        student = grade.result.student
-        path = _feedback_path(grade, "moodle")
-        is_other_assignment = is_labs_sheet and grade.entry.label.number not in numbers
-        if folders.get(student) and (is_other_assignment or not path):
-            path = f"{folders[student]}/{PAGE_NAME.format(grade.result.lab)}"
-        paths[student] = path
-    return paths
+def _moodle_zip(
+    grades: Sequence[Grade],
+    pages: Mapping[str, str],
+    register: Register,
+    notes: list[str],
+) -> bytes:
+    slug = grades[0].result.lab
+    folders = moodle_folders.feedback_folders(grades, register)
+    if left_out := sorted(set(pages).difference(*folders.values())):
+        notes.append(
+            f"import/{slug}-feedback.zip has nothing for {', '.join(left_out)}: return "
+            "their pages from feedback/ by hand. It needs a student's number in the "
+            "lab's own worksheet, or a group's id in the download and the same "
+            "feedback for all its members"
+        )
+    files = {
+        f"{folder}/{PAGE_NAME.format(slug)}": retitled(pages[team[0]], slug, team)
+        for folder, team in folders.items()
+    }
+    return zipped(files, OUTGOING) if files else b""
 
 
 def _autograder_zip(grades: Sequence[Grade], notes: list[str]) -> bytes:
@@ -485,38 +486,28 @@ def _autograder_zip(grades: Sequence[Grade], notes: list[str]) -> bytes:
     return zipped(files, OUTGOING)
 
 
-def handout_zip(folder: Path, slugs: Iterable[str], sheet: Roster) -> bytes:
-    """Return the released notebooks in `folder`, with a folder for each student.
-
-    If `sheet` is Moodle's worksheet, the folders are named for its feedback upload.
-    """
+def handout_zip(
+    released: Path, slugs: Iterable[str], folders: moodle_folders.Folders
+) -> bytes:
+    """Return the `released` notebooks in their folders; a group gets one member's."""
     files: dict[str, str | bytes] = {}
     names = {name for slug in slugs for name in (slug, f"{slug}.ipynb")}
-    for student in sheet.students:
-        home = folder / student.id
+    for folder, team in folders.items():
+        student = min(team)
+        home = released / student
         theirs: dict[str, str | bytes] = {
             path.relative_to(home).as_posix(): path.read_bytes()
             for path in sorted(home.rglob("*"))
             if path.is_file() and path.relative_to(home).parts[0] in names
         }
         if not theirs:
-            reason = f"{student.id} is in the lab's gradebook but not on the roster"
+            reason = f"{student} is in the lab's gradebook but not on the roster"
             raise LabError(reason)
-        prefix = moodle_folder(sheet, student)
         # Moodle lists files one by one.
-        if prefix and any("/" in name for name in theirs):
+        if folder != student and any("/" in name for name in theirs):
             theirs = {"labs.zip": zipped(theirs)}
-        files |= {
-            f"{prefix or student.id}/{name}": data for name, data in theirs.items()
-        }
+        files |= {f"{folder}/{name}": data for name, data in theirs.items()}
     return zipped(files, OUTGOING)
-
-
-def moodle_folder(sheet: Roster, student: Student) -> str:
-    """Return a student's folder name for Moodle; empty without a worksheet."""
-    number = participant_in(sheet, student)
-    name = re.sub(r"[_/\\]|^[.~]+", " ", full_name(sheet, student)).strip()
-    return number and f"{name or 'Participant'}_{number}_assignsubmission_file_"
 
 
 def zipped(files: Mapping[str, str | bytes], comment: bytes = b"") -> bytes:

@@ -101,6 +101,12 @@ def page_html(title: str, body: Iterable[str], style: str = "") -> str:
     return "\n".join([head, f"<h1>{escape(title)}</h1>", *body, "</body></html>\n"])
 
 
+def retitled(page: str, slug: str, team: Sequence[str]) -> str:
+    """Return the page of a team's first member, with all members in its title."""
+    title = escape(f"{slug}: {' and '.join(team)}")
+    return page.replace(escape(f"{slug}: {team[0]}"), title, count=2)
+
+
 def explanation(grade: Grade) -> list[str]:
     """Return a student's attempts, each penalty and override, and the outcome."""
     lapsed = [

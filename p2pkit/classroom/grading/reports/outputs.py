@@ -109,9 +109,12 @@ class Outputs:
     def _write_imports(
         self, slug: str, grades: Sequence[Grade], pages: dict[str, str]
     ) -> None:
-        sheet = self.folder.register.sheets.get(slug, self.roster)
-        data = exports.feedback_zip(grades, pages, sheet, self.report.information)
-        self._write(f"import/{slug}-feedback.zip", data)
+        register = self.folder.register
+        sheet = register.sheets.get(slug, self.roster)
+        if data := exports.feedback_zip(
+            grades, pages, register, self.report.information
+        ):
+            self._write(f"import/{slug}-feedback.zip", data)
         if not (self.roster and sheet and sheet.headings):
             return
         enrolled = {*self.roster.ids, *sheet.ids}  # the report names the others

@@ -11,7 +11,7 @@ from p2pkit.classroom.grading.bindings import NO_HISTORY, REPLACED, WAITS
 from p2pkit.classroom.grading.folder import GradesFolder
 from p2pkit.classroom.grading.gradebook import Grade
 from p2pkit.classroom.grading.overrides import Override
-from p2pkit.classroom.grading.reports.spreadsheets import UNREAD
+from p2pkit.classroom.grading.reports.spreadsheets import NO_NAMES, UNREAD
 from p2pkit.classroom.grading.results import Result
 from p2pkit.classroom.grading.signs import OtherPoints, WrongTicket
 from p2pkit.classroom.grading.submissions.extensions import date_in
@@ -105,8 +105,10 @@ class _LabReport:
         self.grades = {
             grade.result.student: grade for grade in grades if grade.result.lab == slug
         }
+        sheet = folder.register.sheets.get(slug)
+        roster = sheet if sheet and sheet.is_anonymous else folder.register.roster
+        self.roster = roster
         # Only these students are in a new download or worksheet
-        roster = folder.register.roster
         self.enrolled = [
             student for student in self.grades if not roster or student in roster.ids
         ]
@@ -133,6 +135,8 @@ class _LabReport:
                 f"{self.slug}: no due date, so no penalty for students without an "
                 f"extension, or for their partners; set due under [labs.{self.slug}]"
             )
+        if self.roster and self.roster.is_anonymous:
+            yield f"{self.slug}: {NO_NAMES}"
         grades = self.grades.items()
         yield from self._lines(self._absences())
         late = [f"{student} ({grade.late})" for student, grade in grades if grade.late]
@@ -219,9 +223,8 @@ class _LabReport:
                 yield f"not applied: the override ({row}) {why}"
 
     def _absences(self) -> _Lists:
-        roster = self.folder.register.roster
         grades = self.grades
-        ids = roster.ids if roster else ()
+        ids = self.roster.ids if self.roster else ()
         ignored = sorted(
             student for student, lab in self.folder.chooser.ignored if lab == self.slug
         )

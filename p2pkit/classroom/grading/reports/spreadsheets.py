@@ -12,6 +12,7 @@ from p2pkit.classroom.grading.gradebook import Grade
 from p2pkit.classroom.grading.results import CheckResult, Result
 from p2pkit.classroom.grading.submissions.register import full_name
 from p2pkit.classroom.lab_files.rosters import (
+    ANONYMOUS,
     ID_HEADINGS,
     MAIL_HEADINGS,
     OTHER_HEADINGS,
@@ -30,6 +31,11 @@ IDENTITY_HEADINGS = ID_HEADINGS | MAIL_HEADINGS | OTHER_HEADINGS - {"grade", "st
 """Headings of the roster columns by which a platform identifies a student."""
 
 UNREAD = "the platform has a submission, but no download has its notebook of this lab"
+
+NO_NAMES = (
+    "the submissions are anonymous; for the term's total, choose Reveal student "
+    "identities in Moodle, download the worksheet again, and run p2pkit grade"
+)
 
 Table = list[list[str]]
 
@@ -90,10 +96,16 @@ def term_table(
     unread = folder.chooser.unread()
     last_date_s = folder.chooser.last_date()
     aliases = folder.aliases()
+    anonymous = {
+        grade.entry.key for grade in grades if ANONYMOUS.fullmatch(grade.result.student)
+    }
+    anonymous_labs = {slug for _, slug in anonymous}
 
     def why_open(student: str, slug: str) -> str:
         """Return why a missing submission cannot count as 0 yet; empty if it can."""
         team = folder.team(student, slug)
+        if slug in anonymous_labs or ANONYMOUS.fullmatch(student):
+            return NO_NAMES
         if slug in unassigned:
             return "no submission, but there is unassigned work"
         if any((member, slug) in unread for member in team):
@@ -113,7 +125,8 @@ def term_table(
     weights = {slug: settings.lab(slug).weight for slug in slugs}
     names = {student.id: full_name(roster, student) for student in roster.students}
     table = [["student", "name", *slugs, "total", "notes"]]
-    for student in sorted({*names, *results}):
+    named = results.keys() - {student for student, _ in anonymous}
+    for student in sorted({*names, *named}):
         waived = [slug for slug in slugs if (student, slug) in excused]
         own = {
             slug: result

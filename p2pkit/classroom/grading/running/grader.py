@@ -165,10 +165,9 @@ class Grader:
 
     def ticket_holder(self, submission: Submission, data: bytes) -> str:
         """Return whose parameters apply: a team may use any member's notebook."""
-        if not submission.team:
-            return submission.student
+        authors = submission.team or (submission.student,)
         opened, _ = parse_open_call(notebooks.notebook(data))
-        return opened if opened in submission.team else submission.team[0]
+        return opened if opened in (*authors, *submission.aliases) else authors[0]
 
     def restore(self, student: str, data: bytes) -> Restored:
         """Return a submission with the given cells restored, ready for checking.
@@ -577,7 +576,7 @@ def _note(report: CellReport, title: str) -> CellNote:
 # so it identifies no one; it reveals a wrong secret or a borrowed notebook.
 
 OPEN_CALL = re.compile(
-    r'\.open\(globals\(\),\s*student="([\w.@\'+-]{0,64})",\s*ticket="(\w{1,64})"\)'
+    r'\.open\(globals\(\),\s*student="([\w .@\'+-]{0,64})",\s*ticket="(\w{1,64})"\)'
 )
 
 USE_PERSONAL = "grade it with --personal and the secret of its release"

@@ -133,6 +133,10 @@ class Register:
         is_person = self._matches(label, slug, ())
         return not is_person and bool(self._groups_named(label, slug))
 
+    def members(self, label: Label, slug: str) -> set[str]:
+        """Return the students in the groups that a label may name."""
+        return set[str]().union(*self._groups_named(label, slug).values())
+
     def has_groups(self, slug: str) -> bool:
         """Return whether a lab's own table lists groups."""
         return bool(self._groups.get(slug))
@@ -184,10 +188,10 @@ class Register:
         It is empty if the worksheet lists no submission, and None if it cannot tell.
         """
         # The time is the uploader's, whoever gets the grade.
-        groups = self._groups_named(label, slug)
-        members = set[str]().union(*groups.values()) if self.has_groups(slug) else ()
-        students = [*(self._owner(label, slug) or members or students)]
-        is_group = len(students) > 1 or groups
+        members = self.members(label, slug)
+        listed = members if self.has_groups(slug) else ()
+        students = [*(self._owner(label, slug) or listed or students)]
+        is_group = len(students) > 1 or members
         is_theirs = bool(self._numbered(label, slug) & {*students})
         if is_group:  # only a participant's number ties the roster to an assignment
             is_theirs = slug in self.sheets
@@ -223,8 +227,7 @@ class Register:
             student for (of, student), when in times if of == table and when.strip("-")
         }
         for label in labels:  # the table of names may give an upload to someone else
-            groups = self._groups_named(label, slug).values()
-            submitters -= self._owner(label, slug).union(*groups)
+            submitters -= self._owner(label, slug) | self.members(label, slug)
         return submitters
 
     def _numbered(self, label: Label, slug: str) -> set[str]:
@@ -234,7 +237,9 @@ class Register:
     def _owner(self, label: Label, slug: str) -> set[str]:
         """Return the student with a label's name and number in a lab's worksheet."""
         numbered = self._numbered(label, slug)
-        return numbered and numbered & self._by_name(label.name)
+        if not numbered or ANONYMOUS.fullmatch(label.name):
+            return numbered
+        return numbered & self._by_name(label.name)  # else the number may be a group's
 
     def _groups_named(self, label: Label, slug: str) -> dict[str, set[str]]:
         """Return the groups of a lab for which a platform would write a label."""
@@ -280,9 +285,6 @@ class Register:
     def _moodle_matches(
         self, label: Label, slug: str, others: Sequence[Label]
     ) -> set[str]:
-        # Beside any other name, the number may be a group's.
-        if ANONYMOUS.fullmatch(label.name):
-            return self._numbered(label, slug)
         for table in (slug, *self.sheets):
             if owners := self._owner(label, table):
                 return owners
