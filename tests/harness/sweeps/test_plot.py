@@ -213,6 +213,11 @@ def test_rejects_what_is_no_measurement(y):
         plot_intervals(comparison(), "nodes", y)
 
 
+def test_rejects_a_table_without_rows():
+    with pytest.raises(LabError, match="at least one row"):
+        plot_intervals(comparison().query("nodes == 7"), "nodes", "hops")
+
+
 def test_rejects_several_measurements_for_one_pair_of_axes():
     with pytest.raises(LabError, match="one measurement"):
         plot_intervals(comparison(), "nodes", COLUMNS, ax=Figure().subplots())
