@@ -50,20 +50,14 @@ class Assignments:
         self.downloads = downloads
         self.register = register
         self.settings = settings
-        self._files: dict[str, list[_File]] = defaultdict(list)
-        for attempt in first_by_name(attempts):
-            for sighting in attempt.sightings:
-                if sighting.download in downloads:
-                    self._files[sighting.download].append((attempt, sighting))
+        self._files = self._by_download(first_by_name(attempts))
+        notebooks = (attempt for attempt in attempts if not attempt.is_unread)
+        self._notebooks = self._by_download(notebooks)  # with the spares
         self._old = OldDecisions(downloads, self._files)
         self._downloads_of = {
             attempt.id: {sighting.download for sighting in attempt.sightings}
             for attempt in attempts
         }
-        self._notebooks: dict[str, list[_File]] = defaultdict(list)  # with the spares
-        for attempt in (attempt for attempt in attempts if not attempt.is_unread):
-            for sighting in attempt.sightings:
-                self._notebooks[sighting.download].append((attempt, sighting))
         uploads = {id_: self._uploads(id_) for id_ in self._files}
         stated = {id_: self._stated_labs(id_) for id_ in self._files}
         self._labs: dict[str, set[str]] = {}  # by download; empty if it is not evident
@@ -138,6 +132,14 @@ class Assignments:
             if not self._old.replaced(download, other)
         ]
         return max(questions, default="")
+
+    def _by_download(self, attempts: Iterable[Attempt]) -> dict[str, list[_File]]:
+        files = defaultdict(list)
+        for attempt in attempts:
+            for sighting in attempt.sightings:
+                if sighting.download in self.downloads:
+                    files[sighting.download].append((attempt, sighting))
+        return files
 
     def _is_accepted(self, attempt: Attempt, sighting: Sighting) -> bool:
         if sighting.download not in self.downloads:
