@@ -88,8 +88,8 @@ def grade(
         typer.Option(
             metavar="TIME",
             formats=["%Y-%m-%dT%H:%M", "%Y-%m-%d %H:%M", "%Y-%m-%dT%H:%M:%S"],
-            help="When Moodle's download was made, as in 2026-11-06T09:00. "
-            "Default: the date of its file.",
+            help="When Moodle's download was made, as in 2026-11-06T09:00, "
+            "if unpacking or editing has changed the dates in it.",
         ),
     ] = None,
     explain: Annotated[
@@ -214,18 +214,17 @@ def _downloads(
 
     if labs and not collection.downloads:
         fail("--assignment is about a platform's download: name the download as well")
-    if time:
-        sightings = (sighting for attempt in attempts for sighting in attempt.sightings)
-        moodle = {
-            sighting.download
-            for sighting in sightings
-            if sighting.label.platform == "moodle"
-        }
-        if len(moodle) != 1 or len(collection.downloads) != 1:
-            fail("--downloaded is about one download from Moodle: name only that one")
+    sightings = (sighting for attempt in attempts for sighting in attempt.sightings)
+    moodle = {seen.download for seen in sightings if seen.label.platform == "moodle"}
+    if time and (len(moodle) != 1 or len(collection.downloads) != 1):
+        fail("--downloaded is about one download from Moodle: name only that one")
     downloads = {}
     for id_, new in collection.downloads.items():
         download = folder.ledger.index.downloads.get(id_, new)
+        if id_ in moodle and not download.is_stated:
+            # A new download is the same zip if students have only clicked on Submit.
+            saved_s = max(download.time_s, new.time_s)
+            download = structs.replace(download, time_s=saved_s)
         if labs:
             download = structs.replace(download, labs=tuple(sorted(labs)))
         if time:

@@ -30,9 +30,10 @@ from p2pkit.classroom.grading.submissions.choosing import Chooser, History
 from p2pkit.classroom.grading.submissions.ledger import Ledger
 from p2pkit.classroom.grading.submissions.platforms import parse_time
 from p2pkit.classroom.grading.submissions.register import Register
+from p2pkit.classroom.grading.submissions.statuses import hides_seconds
 from p2pkit.classroom.grading.submissions.times import UNKNOWN, Upload, upload_number
 from p2pkit.classroom.lab_files.release import Course
-from p2pkit.classroom.lab_files.rosters import anonymous_ids
+from p2pkit.classroom.lab_files.rosters import Roster, anonymous_ids
 from p2pkit.core import LabError
 
 NOT_RUN = "not graded yet: run p2pkit grade without --lab; it needs no download"
@@ -255,12 +256,8 @@ class GradesFolder:
             entry, label=label, time=upload.time, time_doubt=unreadable or upload.doubt
         )
         time = upload.time
-        if (
-            time
-            and time.earliest == time.latest
-            and extensions.hides_seconds(upload.status)
-        ):
-            minute = time._replace(latest=time.latest + 59)
+        if time and time.earliest == time.latest and hides_seconds(upload.status):
+            minute = time._replace(latest=time.latest - time.latest % 60 + 59)
             entry = structs.replace(entry, time=minute, time_doubt=NO_SECONDS)
         return entry if self.settings.timezone else self._without_zone(entry, upload)
 
@@ -375,24 +372,28 @@ class GradesFolder:
             attempts, downloads, self.register, self._given, self._pairs()
         )
         self.bindings = Bindings(self._rows, self.chooser, made_for)
+        self.sheets = self._sheets()
         self.extensions = self._extensions()
         self.settings = extensions.with_extensions(self._given, self.extensions)
         self.questions = Questions(self.bindings, self.ledger, self.course)
 
-    def _extensions(self) -> dict[str, dict[str, str]]:
-        """Return the stored extensions, updated from the current worksheets."""
-        by_lab = dict(self.ledger.index.extensions)
+    def _sheets(self) -> dict[str, Roster]:
+        """Return the current worksheet of each lab that has attempts and one."""
         attempts = filter(self.chooser.assignments.accepted, self.chooser.attempts)
         labels = defaultdict(list)
         for attempt in attempts:
             labels[attempt.lab].append(attempt.label)
-        for slug in labels:
-            if sheet := self.register.worksheet(slug, labels[slug]):
-                listed = extensions.listed_in(sheet, slug, self._given)
-                listed = by_lab.get(slug, {}) | listed
-                by_lab[slug] = {
-                    student: text for student, text in listed.items() if text
-                }
+        sheets = {slug: self.register.worksheet(slug, labels[slug]) for slug in labels}
+        return {slug: sheet for slug, sheet in sheets.items() if sheet}
+
+    def _extensions(self) -> dict[str, dict[str, str]]:
+        """Return the stored extensions, updated from the current worksheets."""
+        by_lab = dict(self.ledger.index.extensions)
+        for slug, sheet in self.sheets.items():
+            listed = by_lab.get(slug, {}) | extensions.listed_in(
+                sheet, slug, self._given
+            )
+            by_lab[slug] = {student: text for student, text in listed.items() if text}
         return by_lab
 
     def _describe(self, attempt: Attempt, history: History) -> str:

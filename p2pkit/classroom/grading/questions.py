@@ -52,7 +52,7 @@ class Questions:
         today = (
             register.status_of(counts.label, counts.students, slug) if counts else ""
         )
-        if DRAFT.search(today or (history.upload.status if history.upload else "")):
+        if DRAFT.search((history.upload and history.upload.status) or today):
             why = (
                 "Moodle lists the work as a draft, which was not submitted; if it does "
                 'not count, mark it "ignore" under [attempts]'

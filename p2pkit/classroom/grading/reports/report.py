@@ -11,10 +11,12 @@ from p2pkit.classroom.grading.bindings import NO_HISTORY, REPLACED, WAITS
 from p2pkit.classroom.grading.folder import GradesFolder
 from p2pkit.classroom.grading.gradebook import Grade
 from p2pkit.classroom.grading.overrides import Override
+from p2pkit.classroom.grading.reports.deadlines import deadline_remarks
 from p2pkit.classroom.grading.reports.spreadsheets import NO_NAMES, UNREAD
 from p2pkit.classroom.grading.results import Result
 from p2pkit.classroom.grading.signs import OtherPoints, WrongTicket
 from p2pkit.classroom.grading.submissions.extensions import date_in
+from p2pkit.classroom.grading.submissions.statuses import reopened_in
 from p2pkit.classroom.labs.check import earned
 from p2pkit.classroom.labs.lab import in_order
 
@@ -24,6 +26,11 @@ INFORMATION = "For information:"
 PENDING = "written answers are pending"
 
 INTERRUPTED = "reading it was interrupted, so attempts may be missing; grade it again"
+
+REOPENED = (
+    "it was reopened, so Moodle's zip lacks the earlier attempt: grade that file from "
+    "her grading page, or enter the final points"
+)
 
 UNTIL_THEN = "; the points are withheld until then"
 
@@ -137,6 +144,8 @@ class _LabReport:
             )
         if self.roster and self.roster.is_anonymous:
             yield f"{self.slug}: {NO_NAMES}"
+        if sheet := self.folder.sheets.get(self.slug):
+            yield from deadline_remarks(sheet, self.slug, self.folder.settings)
         grades = self.grades.items()
         yield from self._lines(self._absences())
         late = [f"{student} ({grade.late})" for student, grade in grades if grade.late]
@@ -255,11 +264,14 @@ class _LabReport:
             if slug == self.slug and not self._has_final_points(student)
         ]
         sent = {*self.folder.chooser.senders(self.slug)}
+        reopened = reopened_in(self.folder.sheets.get(self.slug))
         causes = defaultdict(list)
         for student in students:
             step = (
                 "enter the final points" if student in sent else "grade a new download"
             )
+            if student in reopened:
+                step = REOPENED
             causes[f"{UNREAD}; {step}"].append(student)
         return causes
 

@@ -3,6 +3,7 @@
 - Reading a download: ``downloads``, ``platforms``, ``finding``, ``untouched``.
 - Identifying students: ``register``, ``owners``.
 - Keeping attempts: ``attempts``, ``ledger``, ``migration``.
-- Dating them: ``times``, ``worksheets``, ``statuses``, ``extensions``.
+- Dating them: ``times``, ``worksheets``, ``server_clock``, ``statuses``,
+  ``extensions``.
 - Choosing one: ``assignments``, ``spares``, ``choosing``.
 """

@@ -26,6 +26,7 @@ from p2pkit.classroom.grading.submissions.spares import (
     split_spares,
     substance,
 )
+from p2pkit.classroom.grading.submissions.statuses import reopened_in
 from p2pkit.classroom.grading.submissions.times import (
     UNKNOWN,
     Interval,
@@ -36,7 +37,7 @@ from p2pkit.classroom.grading.submissions.times import (
     unix_time,
     upload_number,
 )
-from p2pkit.classroom.grading.submissions.worksheets import UNCHANGED, Worksheets
+from p2pkit.classroom.grading.submissions.worksheets import Worksheets
 
 UNDECIDED = "it is unknown which attempt is the latest; choose one under [attempts]"
 
@@ -149,9 +150,9 @@ class Chooser:
         self.register = register
         self.settings = settings
         self.assignments = Assignments(attempts, downloads, register, settings)
-        self.worksheets = Worksheets(attempts, downloads, register, settings)
         owners = Owners(attempts, self.assignments, register, settings)
         self.attempts = [*map(owners.assigned, attempts)]
+        self.worksheets = Worksheets(self.attempts, downloads, register, settings)
         self.ignored_ids = ignored_ids(self.attempts, settings)
         self.ignored: dict[tuple[str, str], list[Attempt]] = {}
         self.left_out: dict[str, str] = {}
@@ -225,8 +226,9 @@ class Chooser:
             (name, slug) for slug in [*self._strays] for name in self.senders(slug)
         }
         for lab in labs:
-            labels = (attempt.label for attempt in self.paired if attempt.lab == lab)
+            labels = [attempt.label for attempt in self.paired if attempt.lab == lab]
             others = self.register.other_submitters(labels, lab)
+            others |= reopened_in(self.register.worksheet(lab, labels))
             listed |= {(self.spelling(student), lab) for student in others}
         return listed - {*self._groups, *self.ignored}
 
@@ -240,10 +242,7 @@ class Chooser:
             by_submitter[key].append(structs.replace(attempt, sightings=sightings))
         for (_, platform, _, _), attempts in by_submitter.items():
             if platform == "moodle":
-                self.worksheets.find_outdated(attempts)
-        for (_, platform, _, _), attempts in by_submitter.items():
-            if platform == "moodle":
-                paired = self.worksheets.paired(attempts)
+                paired = [*map(self.worksheets.paired, attempts)]
                 uploads = self.worksheets.uploads(paired)
             else:
                 paired = attempts
@@ -318,7 +317,8 @@ class Chooser:
         """Return the marked or else the latest attempt, unless something is open."""
         candidates = pool.competing if pool.is_marked else self._latest(pool.competing)
         if _have_different_files(candidates):
-            return _undecided(pool, candidates, self._why_undecided(pool, candidates))
+            why = SEVERAL_MARKED if pool.is_marked else UNDECIDED
+            return _undecided(pool, candidates, why)
         counts = candidates[-1]
         rivalry = self.assignments.rivalry(counts, _with_work(pool.eligible))
         if rivalry:
@@ -384,14 +384,6 @@ class Chooser:
         return [
             upload for upload in lasts if not any(map(upload.precedes, lasts))
         ] or lasts
-
-    def _why_undecided(self, pool: _Pool, candidates: list[Attempt]) -> str:
-        if pool.is_marked:
-            return SEVERAL_MARKED
-        uploads = [*map(self._last, candidates)]
-        is_ordered = len({upload.date for upload in uploads}) == len(uploads)
-        is_unchanged = any(upload.doubt == UNCHANGED for upload in uploads)
-        return UNCHANGED if is_ordered and is_unchanged else UNDECIDED
 
     def _assumptions(self, counts: Attempt, pool: _Pool) -> Iterator[Assumption]:
         compared = pool.competing

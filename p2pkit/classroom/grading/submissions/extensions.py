@@ -3,7 +3,6 @@
 The ledger keeps each lab's, since the next lab's worksheet may replace the file.
 """
 
-import re
 from collections.abc import Mapping
 from math import inf
 
@@ -11,7 +10,7 @@ from msgspec import structs
 
 from p2pkit.classroom.grading.settings import Settings
 from p2pkit.classroom.grading.submissions.platforms import parse_time
-from p2pkit.classroom.grading.submissions.statuses import SECONDS_LATE, STATUS
+from p2pkit.classroom.grading.submissions.statuses import DATE, STATUS
 from p2pkit.classroom.grading.submissions.times import unix_time
 from p2pkit.classroom.lab_files.rosters import Roster, participant_in
 from p2pkit.classroom.lab_files.tables import plain_words
@@ -21,14 +20,6 @@ Extensions = Mapping[str, Mapping[str, str]]
 
 DUE_DATE = plain_words("duedate falligkeitsdatum")
 """The column that a worksheet has if its assignment has user or group overrides."""
-
-DATE = re.compile(r"\d{4}|\d\d?[./]\d\d?[./]\d\d|\d:\d\d")
-"""Part of a date. In any language, only an extension puts one into the status."""
-
-PLAIN_STATUS = re.compile(
-    r"(Submitted|Draft|Graded|Zur Bewertung|Abgegeben|Entwurf|Bewertet|\d+ [Mm]in)\D*|"
-)
-"""A part of a status that hides no seconds; Moodle writes the two largest units."""
 
 UNREADABLE = (
     "its extension in Moodle, {!r}, has an unknown or ambiguous date; repeat it under "
@@ -73,12 +64,6 @@ def doubt_on(text: str, student: str, slug: str, settings: Settings) -> str:
     if not text or repeated or parse_time(date_in(text)):
         return ""
     return UNREADABLE.format(text)
-
-
-def hides_seconds(status: str) -> bool:
-    """Return whether a status may say that work is late, but not to the second."""
-    parts = [part for part in status.split(" - ") if not DATE.search(part)]
-    return not (SECONDS_LATE.search(status) or all(map(PLAIN_STATUS.fullmatch, parts)))
 
 
 def date_in(text: str) -> str:

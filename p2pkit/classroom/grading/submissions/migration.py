@@ -27,10 +27,11 @@ from p2pkit.classroom.grading.submissions.attempts import (
     download_id,
 )
 from p2pkit.classroom.grading.submissions.platforms import Label
-from p2pkit.classroom.grading.submissions.times import MAX_ZONE_OFFSET_S, unix_time
-
-NO_DATE_S = 347_155_200
-"""The start of 1981 in Unix time; a zip file without dates has 1980."""
+from p2pkit.classroom.grading.submissions.times import (
+    MAX_ZONE_OFFSET_S,
+    NO_DATE_S,
+    unix_time,
+)
 
 INTERRUPTED = ": reading it was interrupted, so attempts may be missing; grade it again"
 """The end of the remark with which version 2 marked a download that was half read."""

@@ -18,6 +18,9 @@ from p2pkit.classroom.grading.submissions.statuses import DRAFT, UNKNOWN_STATUS
 MAX_ZONE_OFFSET_S = 14 * 3600
 """How far the date of a zip's entry, which has no zone, may be off."""
 
+NO_DATE_S = 347_155_200
+"""The start of 1981 in Unix time; a zip file without dates has 1980."""
+
 WITHOUT_ZONE = "%Y-%m-%d %H:%M"
 WITH_ZONE = f"{WITHOUT_ZONE} %Z"
 
@@ -53,9 +56,9 @@ class Upload(NamedTuple):
     time: Interval | None  # None if its platform gives no times
     number: int = 0  # Canvas's upload number
     is_late: bool = False  # Canvas's mark
-    date: float = 0.0  # of its first copy, or of Moodle's download; 0 if it is unknown
+    date: float = 0.0  # of its first copy, or in Moodle's zip; 0 if it is unknown
     doubt: str = ""  # why the time is not exact, and what to do
-    is_ordered: bool = False  # whether the order of Moodle's downloads holds for it
+    is_ordered: bool = False  # whether that date orders its submitter's uploads
     status: str = ""  # in Moodle's worksheet
 
     def precedes(self, other: Upload) -> bool:

@@ -1,21 +1,18 @@
-"""Submission times on Moodle: each download is paired with a worksheet.
+"""Submission times on Moodle, from the dates in its zip and the times in its worksheet.
 
-A download has no times, and a worksheet lists only each student's newest upload. The
-ledger keeps the listed time with the file that it was read with. That time is trusted,
-unless one of the messages below applies.
+The zip dates each file by its upload. The worksheet has the time of each student's last
+action: an upload, a click on Submit, or an edit. That time is the file's if it lies
+between the file's date and the newest date in the zip, since the zip was made after
+that. An earlier time is from an old worksheet. A later one may be that of a file which
+the zip lacks, so it gives only an interval. The ledger keeps every listed time.
 
-A student may upload between the worksheet and the download. The dates inside the zip
-say when it was made, however long its transfer took and whenever it was copied. A
-worksheet that is older, or that lists a later upload, gives only an interval. The dates
-have no zone, so the teacher is asked for the server's if it could change a penalty.
-They miss a zip that was packed again, and an old worksheet that was edited or copied,
-unless it lacks some student's upload.
-Unless that zone is stated, they can also miss an upload between a zip and its copy.
+The date at which the teacher saved a zip is only an upper limit for what is in it. A
+zip that was packed again has lost its dates; then only the date of the worksheet's file
+can show that the worksheet is not the older one.
 """
 
 from collections import defaultdict
-from collections.abc import Iterable, Mapping, Sequence
-from datetime import UTC, datetime
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from math import inf
 from pathlib import Path
 from typing import NamedTuple
@@ -26,51 +23,43 @@ from p2pkit.classroom.grading.settings import Settings
 from p2pkit.classroom.grading.submissions.attempts import Attempt, Download, Sighting
 from p2pkit.classroom.grading.submissions.platforms import parse_time
 from p2pkit.classroom.grading.submissions.register import Register
+from p2pkit.classroom.grading.submissions.server_clock import SAVING_S, ServerClock
+from p2pkit.classroom.grading.submissions.statuses import DRAFT, REOPENED, reopened_in
 from p2pkit.classroom.grading.submissions.times import (
-    MAX_ZONE_OFFSET_S,
+    NO_DATE_S,
+    UNKNOWN,
     Interval,
     Upload,
     unix_time,
 )
 
-TRANSFER_S = 30
-"""How long before its file's date a download may have been made."""
+PACKING_S = 10
+"""How far apart the dates are in a zip that has the date of its packing."""
 
-MARGIN_S = 60 + TRANSFER_S
-"""How far a listed time, which has no seconds, must precede a download to be in it."""
-
-ZONE_STEP_S = 1800
-"""Time zones differ by multiples of this."""
-
-PROMPT_S = 600
-"""A worksheet that follows the dates in a zip this closely confirms their zone, unless
-it lists an upload after them."""
-
-UNDATED_S = datetime(1980, 1, 2, tzinfo=UTC).timestamp()
-"""A zip file dates an entry 1 January 1980 if it has no date."""
+TRANSFER_S = 600
+"""How long after its packing such a zip may have been saved."""
 
 NO_WORKSHEET = (
     "no worksheet has the submission time; set the lab's gradebook to a new worksheet"
 )
 
-OTHER_ZONE = (
-    "the dates in the zip precede the submission; set server_timezone in course.toml "
-    "to the zone of Moodle's server"
+REOPENED_SINCE = (
+    "it was reopened, which hides its time; enter late_days in the overrides"
 )
 
 OLD_WORKSHEET = (
-    "the worksheet may have been saved before the download; download the worksheet "
-    "again"
+    "the file is newer than its time in the worksheet; download the worksheet again "
+    "(if you edited or unpacked the zip, state its time with --downloaded)"
+)
+
+LATER_ACTION = (
+    "the worksheet's time follows every file in the zip, so it is that of a click on "
+    "Submit or of a newer file; if a new download has the same file, enter late_days "
+    "in the overrides"
 )
 
 LATER_UPLOAD = (
-    "the worksheet has a later submission than the download, or one too close to "
-    "it; grade a new download"
-)
-
-UNCHANGED = (
-    "the file changed, but its time in the worksheet did not; download the worksheet "
-    "again"
+    "the worksheet has a later submission than the download; grade a new download"
 )
 
 NOT_LISTED = (
@@ -80,42 +69,49 @@ NOT_LISTED = (
 
 
 class _Listed(NamedTuple):
-    """A time in a worksheet."""
+    """A time in a worksheet; it lacks its seconds unless the status gave them."""
 
     at: float
-    lead_s: float  # how long before the download the worksheet was saved
     status: str
+    saved_s: float  # the date of the worksheet
+
+    def is_before(self, time_s: float) -> bool:
+        return self.at + (0 if self.at % 60 else 59) + SAVING_S < time_s
 
 
-class _Snapshot(NamedTuple):
-    """A submitter's file in one download, and the times that worksheets listed."""
+class _Version(NamedTuple):
+    """One upload of a file, as the downloads show it."""
 
-    download_s: float
     attempt: Attempt
-    saved_s: float  # the date of the download's file, which no upload in it can follow
-    listed: frozenset[float] = frozenset()  # in its own worksheets
-    stale: frozenset[float] = frozenset()  # in older ones
-    status: str = ""  # of the last upload that is listed before the download
+    date: float  # orders a submitter's versions
+    uploaded: Interval  # it has no start if the zip was packed again
+    held_s: float  # until when it was the student's file, at least
+    saved_s: float  # when the teacher saved it
 
-    def before_download(self, times: frozenset[float]) -> set[float]:
-        return {time_s for time_s in times if _is_before(time_s, self.download_s)}
+    @property
+    def is_dated(self) -> bool:
+        return self.uploaded.earliest > -inf
 
-    def with_times(self, times: list[_Listed]) -> _Snapshot:
-        """Add listed times, which are stale if their worksheet is the older file."""
-        stale = frozenset(time.at for time in times if time.lead_s > TRANSFER_S)
-        listed = frozenset(time.at for time in times if time.lead_s <= TRANSFER_S)
-        held = [time for time in times if _is_before(time.at, self.download_s)]
-        held.sort(key=lambda time: (time.at, -time.lead_s, time.status))
-        status = held[-1].status if held else ""
-        return self._replace(listed=listed, stale=stale, status=status)
+    def has(self, time: _Listed) -> bool:
+        """Return whether this was the student's file at a listed time, for certain."""
+        is_trusted = not self.is_dated and time.saved_s >= self.date - PACKING_S
+        is_uploaded = is_trusted or not time.is_before(self.uploaded.latest)
+        return is_uploaded and time.at <= self.held_s + SAVING_S
+
+    def excludes(self, time: _Listed, other: _Version) -> bool:
+        """Return whether another version shows that a time is not this one's."""
+        if other.date > self.date:
+            return other.is_dated and not time.is_before(other.uploaded.earliest)
+        is_replaced = other.date < self.date and other.attempt is not self.attempt
+        return is_replaced and not self.is_dated and time.at <= other.held_s
 
 
 class Worksheets:
-    """Gives times to the files of one Moodle submitter at one lab."""
+    """Gives times to the files in Moodle's downloads."""
 
     def __init__(
         self,
-        attempts: Iterable[Attempt],
+        attempts: Sequence[Attempt],
         downloads: Mapping[str, Download],
         register: Register,
         settings: Settings,
@@ -123,98 +119,64 @@ class Worksheets:
         self.downloads = downloads
         self.register = register
         self.settings = settings
-        self._outdated: set[str] = set()  # downloads that follow today's worksheet
-        self._packed: dict[str, float] = defaultdict(float)  # the newest date
-        server = settings.overridden(timezone=settings.server_timezone)
-        for sighting in (seen for attempt in attempts for seen in attempt.sightings):
-            dated_s = unix_time(sighting.dated, server)
-            self._packed[sighting.download] = max(
-                self._packed[sighting.download], dated_s
-            )
-        # A copy was made before any zip with newer dates was saved, in whichever zone.
-        self._saved = {
-            id_: min(
-                other.time_s
-                for other_id, other in downloads.items()
-                if other_id == id_ or self._packed[other_id] > self._packed[id_]
-            )
-            for id_ in downloads
+        files = defaultdict(list)  # by download
+        labs = defaultdict(list)
+        for attempt in _from_moodle(attempts):
+            for seen in self.paired(attempt).sightings:
+                files[seen.download].append(seen)
+                labs[attempt.lab].append(seen)
+        ids = files.keys() & downloads.keys()
+        self._packed = {id_: self._packed_s(downloads[id_], files[id_]) for id_ in ids}
+        self._newest = {id_: max(seen.dated for seen in files[id_]) for id_ in ids}
+        ids = {id_ for id_ in ids if not self._packed[id_]}
+        self._clocks = {
+            lab: ServerClock([s for s in labs[lab] if s.download in ids], settings)
+            for lab in labs
         }
 
-    def find_outdated(self, attempts: list[Attempt]) -> None:
-        """Note a download with an unmarked upload that today's worksheet lacks."""
-        last = self.uploads(self.paired(attempts))[-1]
-        is_open = last.attempt.content and last.attempt.id not in self.settings.attempts
-        if is_open and last.doubt in (UNCHANGED, NOT_LISTED):
-            self._outdated.add(
-                max(last.attempt.sightings, key=self._download_s).download
-            )
-
-    def paired(self, attempts: list[Attempt]) -> list[Attempt]:
-        """Return attempts with the time in today's worksheet, for the ledger to keep.
-
-        The worksheet goes with the newest download, and with those that have none yet.
-        """
-        first = attempts[0]
-        when = self._listed_today(first)
-        path = self._path(first.lab)
+    def paired(self, attempt: Attempt) -> Attempt:
+        """Return an attempt with today's worksheet's time, for the ledger to keep."""
+        when = self._listed_today(attempt)
+        path = self._path(attempt.lab)
         if not (when and path and parse_time(when)):
-            return attempts
-        status = self.register.status_of(first.label, first.students, first.lab)
-        saved_s = dict.fromkeys(self._needing_worksheet(attempts), path.stat().st_mtime)
-        saved_s |= dict.fromkeys(saved_s.keys() & self._outdated, UNDATED_S)
-        paired = []
-        for attempt in attempts:
-            added = {
-                structs.replace(seen, when=when, worksheet_s=sheet_s, status=status)
-                for seen in attempt.sightings
-                if (sheet_s := saved_s.get(seen.download)) is not None
-            }
-            sightings = tuple(sorted({*attempt.sightings, *added}))
-            paired.append(structs.replace(attempt, sightings=sightings))
-        return paired
+            return attempt
+        status = self.register.status_of(attempt.label, attempt.students, attempt.lab)
+        saved_s = path.stat().st_mtime
+        added = {
+            structs.replace(seen, when=when, worksheet_s=saved_s, status=status)
+            for seen in attempt.sightings
+            if seen.download
+        }
+        sightings = tuple(sorted({*attempt.sightings, *added}))
+        return structs.replace(attempt, sightings=sightings)
 
     def uploads(self, attempts: list[Attempt]) -> list[Upload]:
-        """Return the uploads of some paired attempts, oldest first."""
-        snapshots = [
-            snapshot for attempt in attempts for snapshot in self._snapshots(attempt)
-        ]
-        snapshots.sort(key=lambda snapshot: snapshot.download_s)
-        uploads = [self._upload(snapshot, snapshots) for snapshot in snapshots]
-        uploads = [_without_shared_time(upload, uploads) for upload in uploads]
-        # Several downloads have the same upload.
-        return [
-            *{(upload.attempt.id, upload.time): upload for upload in uploads}.values()
-        ]
+        """Return the uploads of one submitter's paired attempts, oldest first."""
+        versions = self._versions(attempts)
+        times = self._listed(attempts)
+        uploads = {}
+        for version in versions:
+            possible = [
+                time
+                for time in times
+                if not any(version.excludes(time, other) for other in versions)
+            ]
+            for upload in self._uploads_of(version, possible):
+                uploads[upload.attempt.id, upload.time] = upload
+        return [*uploads.values()]
 
     def remark(self, counts: Attempt, uploads: Sequence[Upload]) -> str:
-        """Return a remark if the uploads do not explain the current worksheet."""
+        """Return a remark if today's worksheet shows a change since the downloads."""
         text = self._listed_today(counts)
         path = self._path(counts.lab)
-        if text == "" and path:
-            saved_s = path.stat().st_mtime
-            is_newer = saved_s >= min(map(self._latest_s, counts.sightings))
-            return NOT_LISTED if is_newer else ""
-        listed_s = unix_time(text or "", self.settings)
-        uploads = [
-            upload for upload in uploads if upload.attempt.label.platform == "moodle"
-        ]
-        downloads_s = [upload.date for upload in uploads] + [
-            self._latest_s(sighting)
-            for upload in uploads
-            for sighting in upload.attempt.sightings
-            if sighting.download in self.downloads
-        ]
-        if not listed_s or _is_before(listed_s, max(downloads_s, default=inf)):
+        versions = self._versions(_from_moodle(upload.attempt for upload in uploads))
+        if text is None or not (path and versions):
             return ""
-        return self._later_upload(listed_s, counts)
-
-    def _later_upload(self, listed_s: float, attempt: Attempt) -> str:
-        """Return the step for a listed time that follows an attempt's downloads."""
-        downloads = (self.downloads.get(seen.download) for seen in attempt.sightings)
-        saved_s = max((file.time_s for file in downloads if file), default=0.0)
-        is_certain = self.settings.server_timezone or not _is_before(listed_s, saved_s)
-        return LATER_UPLOAD if is_certain else OTHER_ZONE
+        if not text:
+            first_s = min(min(version.date, version.saved_s) for version in versions)
+            return NOT_LISTED if path.stat().st_mtime >= first_s else ""
+        saved_s = max(version.saved_s for version in versions)
+        return LATER_UPLOAD if unix_time(text, self.settings) > saved_s else ""
 
     def unreadable_time(self, attempt: Attempt) -> str:
         """Return what to do if an attempt has a time that cannot be read."""
@@ -224,116 +186,93 @@ class Worksheets:
         advice = "use an English download that no spreadsheet has saved"
         return f"the time {when!r} has an unknown or ambiguous format; {advice}"
 
-    def _upload(self, snapshot: _Snapshot, snapshots: list[_Snapshot]) -> Upload:
-        """Return the upload that a download has."""
-        download_s, attempt, saved_s, listed, stale, status = snapshot
-        taken: set[float] = set()  # by the files that this one replaced
-        own = snapshot.before_download(listed)
-        for other in snapshots:
-            if other.attempt.id != attempt.id and other.download_s <= download_s:
-                taken |= other.before_download(other.listed)
-            elif other.attempt.id == attempt.id and other.download_s > download_s:
-                own |= snapshot.before_download(other.listed)
-        own -= taken
-        earliest = max(snapshot.before_download(stale) | taken, default=-inf)
-        time = Interval(earliest, min(saved_s, max(listed - taken, default=inf)))
-        if own:
-            time = Interval(min(own), max(own))
-            doubt = ""
-        elif max(listed | stale, default=None) in taken:
-            doubt = UNCHANGED
-        elif listed:
-            doubt = self._later_upload(min(listed), attempt)
-        elif stale:
-            doubt = OLD_WORKSHEET
-        else:
-            doubt = NOT_LISTED if self._listed_today(attempt) == "" else NO_WORKSHEET
-        is_ordered = doubt != UNCHANGED and download_s < inf
-        date = download_s if download_s < inf else 0.0
-        return Upload(
-            attempt, time, date=date, doubt=doubt, is_ordered=is_ordered, status=status
-        )
+    def _uploads_of(self, version: _Version, times: list[_Listed]) -> Iterator[Upload]:
+        """Yield an upload for each time that may be a version's, or one without."""
+        attempt, date, (start, latest), held_s, saved_s = version
+        upload = Upload(attempt, None, date=date, is_ordered=date > 0)
+        own = [time for time in times if version.has(time)]
+        for time in own:
+            start = max(time.at, start)  # the file's date has the seconds
+            # Of several times for an undated file, only one can be true.
+            span = (start, start) if version.is_dated else (own[0].at, own[-1].at)
+            yield upload._replace(time=Interval(*span), status=time.status)
+        question = self._clocks[attempt.lab].question if version.is_dated else ""
+        rest = [time for time in times if time not in own and not time.is_before(start)]
+        for time in rest:
+            span = start, max(start, min(saved_s, max(time.at, latest)))
+            doubt = question or (OLD_WORKSHEET if time.at <= held_s else LATER_ACTION)
+            yield upload._replace(time=Interval(*span), doubt=doubt, status=time.status)
+        if not (own or rest):
+            # Its date alone gives no penalty, since editing the file changes it.
+            span = times[-1].at if times else -inf, max(start, saved_s)
+            yield upload._replace(time=Interval(*span), doubt=self._why_open(attempt))
 
-    def _snapshots(self, attempt: Attempt) -> list[_Snapshot]:
-        times: dict[_Snapshot, list[_Listed]] = {}
-        for sighting in attempt.sightings:
-            listed_s = unix_time(sighting.when, self.settings)
-            if download := self.downloads.get(sighting.download):
-                snapshot = _Snapshot(
-                    self._download_s(sighting), attempt, download.time_s
-                )
-            elif listed_s:  # a migrated result has only its time
-                snapshot = _Snapshot(listed_s + MARGIN_S, attempt, listed_s + MARGIN_S)
-            else:
-                continue
-            listed = times.setdefault(snapshot, [])
-            if listed_s:
-                listed.append(
-                    _Listed(listed_s, self._lead_s(sighting), sighting.status)
-                )
-        snapshots = [snapshot.with_times(listed) for snapshot, listed in times.items()]
-        return snapshots or [_Snapshot(inf, attempt, inf)]
+    def _why_open(self, attempt: Attempt) -> str:
+        """Return the step for a file that has no time in any worksheet."""
+        sheet = self.register.worksheet(attempt.lab, [attempt.label])
+        if reopened_in(sheet) & {*attempt.students}:
+            return REOPENED_SINCE
+        steps = {None: NO_WORKSHEET, "": NOT_LISTED}
+        return steps.get(self._listed_today(attempt), OLD_WORKSHEET)
 
-    def _needing_worksheet(self, attempts: list[Attempt]) -> set[str]:
-        """Return the newest download, and those that have no worksheet of their own."""
-        sightings = [
-            sighting
-            for attempt in attempts
-            for sighting in attempt.sightings
-            if sighting.download
-        ]
+    def _listed(self, attempts: list[Attempt]) -> list[_Listed]:
+        """Return a submitter's times in all worksheets so far, oldest first."""
         times = {
-            sighting.download: self._download_s(sighting) for sighting in sightings
+            _Listed(at, seen.status, seen.worksheet_s or inf)
+            for attempt in attempts
+            for seen in attempt.sightings
+            if (at := unix_time(seen.when, self.settings))
+            and not REOPENED.match(seen.status)
         }
-        newest = {id_ for id_ in times if times[id_] == max(times.values())}
-        timed = {
-            sighting.download
-            for sighting in sightings
-            if sighting.when and self._lead_s(sighting) <= TRANSFER_S
-        }
-        return (times.keys() - timed) | (newest if len(newest) == 1 else set())
+        # A draft may be submitted within its minute; release 2.1 stored no statuses.
+        ranked = sorted(
+            times,
+            key=lambda t: (t.at, bool(t.status), not DRAFT.search(t.status), t.saved_s),
+        )
+        return [*{time.at: time for time in ranked}.values()]
 
-    def _lead_s(self, sighting: Sighting) -> float:
-        """Return how long before its download a worksheet may have been saved."""
-        if not sighting.worksheet_s:
+    def _versions(self, attempts: Iterable[Attempt]) -> list[_Version]:
+        """Return the versions of some files, oldest first; downloads may share one."""
+        versions: dict[tuple[float, str], _Version] = {}
+        for attempt in attempts:
+            for version in (self._version(attempt, seen) for seen in attempt.sightings):
+                known = versions.get(key := (version.date, attempt.id), version)
+                versions[key] = version._replace(
+                    held_s=max(version.held_s, known.held_s),
+                    saved_s=max(version.saved_s, known.saved_s),
+                )
+        return [versions[key] for key in sorted(versions)]
+
+    def _version(self, attempt: Attempt, seen: Sighting) -> _Version:
+        download = self.downloads.get(seen.download)
+        if download is None:  # a migrated result has only its time, if any
+            at = unix_time(seen.when, self.settings)
+            uploaded = Interval(at, at) if at else UNKNOWN
+            return _Version(attempt, at, uploaded, at, uploaded.latest)
+        if at := self._packed[seen.download]:
+            return _Version(attempt, at, Interval(-inf, at), at, download.time_s)
+        clock = self._clocks[attempt.lab]
+        held_s = clock.possible(self._newest[seen.download]).earliest
+        saved_s = download.time_s if download.time_s >= held_s else inf  # a wrong clock
+        held_s = download.time_s if download.is_stated else held_s
+        date = clock.likely(seen.dated)
+        return _Version(attempt, date, clock.possible(seen.dated), held_s, saved_s)
+
+    def _packed_s(self, download: Download, files: list[Sighting]) -> float:
+        """Return when a zip was made, if its dates are not those of uploads; else 0."""
+        server = self.settings.overridden(timezone=self.settings.server_timezone)
+        dates = [unix_time(text, server) for text in {seen.dated for seen in files}]
+        newest = max(dates)
+        if min(dates) <= NO_DATE_S or (download.is_stated and newest > download.time_s):
+            return download.time_s
+        is_class = len({seen.label.text for seen in files}) > 1
+        is_fresh = abs(download.time_s - newest) <= TRANSFER_S
+        if newest - min(dates) > PACKING_S or not (is_class or is_fresh):
             return 0.0
-        lead_s = self._download_s(sighting, 0) - sighting.worksheet_s
-        listed_s = unix_time(sighting.when, self.settings)
-        is_held = _is_before(listed_s, self._download_s(sighting))
-        if (is_held and lead_s >= -PROMPT_S) or self._has_own_date(sighting):
-            return lead_s
-        return self._latest_s(sighting, 0) - sighting.worksheet_s
-
-    def _latest_s(self, sighting: Sighting, margin_s: float = MARGIN_S) -> float:
-        """Return the latest `_download_s` in any zone that the server may have."""
-        made_s = self._download_s(sighting, margin_s)
-        if self.settings.server_timezone or made_s == inf:
-            return made_s
-        # A zip that arrived hours after its dates is a copy, or is from another zone.
-        saved_s = max(made_s, self._saved[sighting.download])
-        delay_s = min(saved_s - self._download_s(sighting, 0), MAX_ZONE_OFFSET_S)
-        return min(saved_s, made_s + delay_s - delay_s % ZONE_STEP_S)
-
-    def _has_own_date(self, sighting: Sighting) -> bool:
-        """Return whether a file is dated at its listed time, as some servers do."""
-        listed_s = unix_time(sighting.when, self.settings)
-        return unix_time(sighting.dated, self.settings) // 60 == listed_s // 60
+        return download.time_s if download.is_stated else min(newest, download.time_s)
 
     def _path(self, slug: str) -> Path | None:
         return self.settings.lab(slug).gradebook or self.settings.roster
-
-    def _download_s(self, sighting: Sighting, margin_s: float = MARGIN_S) -> float:
-        """Return when a download was made: as stated, or by the newest date in it.
-
-        Some servers date a file by its upload, so the margin admits that very minute.
-        """
-        download = self.downloads.get(sighting.download)
-        if download is None:
-            return inf
-        packed_s = self._packed[sighting.download]
-        if download.is_stated or packed_s <= UNDATED_S:
-            return download.time_s
-        return min(self._saved[sighting.download], packed_s + margin_s)
 
     def _listed_today(self, attempt: Attempt) -> str | None:
         """Return the time in today's worksheet; see `Register.time_of`."""
@@ -342,17 +281,5 @@ class Worksheets:
         return self.register.time_of(attempt.label, attempt.students, attempt.lab)
 
 
-def _is_before(listed_s: float, download_s: float) -> bool:
-    return listed_s - listed_s % 60 + MARGIN_S <= download_s
-
-
-def _without_shared_time(upload: Upload, uploads: list[Upload]) -> Upload:
-    """Keep only the upper limit of a time that was listed for two different files."""
-    assert upload.time
-    for other in uploads:
-        is_shared = other.time and other.time.earliest == upload.time.earliest
-        if is_shared and other.doubt == UNCHANGED:
-            return upload._replace(
-                time=Interval(-inf, upload.time.latest), doubt=upload.doubt or UNCHANGED
-            )
-    return upload
+def _from_moodle(attempts: Iterable[Attempt]) -> Iterator[Attempt]:
+    return (attempt for attempt in attempts if attempt.label.platform == "moodle")

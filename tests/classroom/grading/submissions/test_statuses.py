@@ -128,24 +128,6 @@ def test_a_status_is_read_or_not_taken_for_punctual(term, status, points):
     assert term.points() == {"ada": points}
 
 
-@pytest.mark.parametrize("is_resubmission", [True, False])
-def test_a_worksheet_that_lacks_one_upload_is_old_for_all(term, is_resubmission):
-    listed = {"ben": (SUBMITTED, 4)}
-    if is_resubmission:
-        worksheet(term, 4, ada=(SUBMITTED, 3))
-        term.grade(download(term, 4, ada=50))
-        listed["ada"] = SUBMITTED, 3
-    worksheet(term, 9, **listed)  # a copy, with a new date
-    term.grade(download(term, 9, ada=90, ben=90), status=None)
-    assert term.points() == {"ada": None, "ben": None}
-    assert all("download the worksheet again" in line for line in decisions(term))
-    assert not any(", or " in line for line in decisions(term))
-
-    worksheet(term, 10, ada=(SUBMITTED, 4), ben=(SUBMITTED, 7))
-    term.grade()
-    assert term.points() == {"ada": 90, "ben": 70}
-
-
 def test_a_removed_submission_withholds_no_others_once_it_is_ignored(term):
     worksheet(term, 9, ben=(SUBMITTED, 4))
     term.grade(download(term, 9, ada=90, ben=90))

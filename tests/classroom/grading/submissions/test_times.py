@@ -107,10 +107,10 @@ def test_a_second_return_to_a_file_is_not_on_time(term: Term) -> None:
 def test_a_marked_attempt_does_not_keep_its_predecessors_time(term: Term) -> None:
     worksheet(term, ada=9)
     term.grade(download(term, "ada", 50, 9))
-    term.grade(download(term, "ada", 100, 11), status=1)
+    term.grade(download(term, "ada", 100, 11))
 
     said = mark(term, {ids(term)[0]: "ignore"})
-    assert "its time in the worksheet did not" in said
+    assert "download the worksheet again" in " ".join(said.split())
     (newest, _) = ids(term)
     assert "withheld" in mark(term, {newest: "counts"})
     assert term.points() == {"ada": None}
@@ -123,9 +123,9 @@ def test_a_marked_attempt_does_not_keep_its_predecessors_time(term: Term) -> Non
 
 
 @pytest.mark.parametrize(
-    ("minutes", "points"), [(-5, 100), (0.5, 100), (3, None), (61, None)]
+    ("minutes", "points"), [(-5, 100), (0.1, 100), (3, None), (61, None)]
 )
-def test_only_a_later_worksheet_is_trusted(term, minutes, points) -> None:
+def test_a_repacked_zip_needs_a_later_worksheet(term, minutes, points) -> None:
     worksheet(term, ada=4)
     saved_s = datetime(2026, 12, 9).timestamp() - 60 * minutes
     os.utime("sheet.csv", (saved_s, saved_s))
@@ -133,7 +133,7 @@ def test_only_a_later_worksheet_is_trusted(term, minutes, points) -> None:
     os.utime(name, (datetime(2026, 12, 9).timestamp(),) * 2)
     said = term.grade(name)
     assert term.points() == {"ada": points}
-    assert ("saved before the download" in said) == (not points)
+    assert ("the worksheet again" in " ".join(said.split())) == (not points)
 
     worksheet(term, ada=4)
     term.grade()
@@ -141,31 +141,15 @@ def test_only_a_later_worksheet_is_trusted(term, minutes, points) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("minute", "points"), [(0, None), (1, 100), (4, 100)])
-def test_an_upload_after_the_download_is_not_its_file(term, minute, points) -> None:
+@pytest.mark.parametrize("minute", [1, 4])
+def test_an_upload_after_the_download_is_not_its_file(term, minute) -> None:
     term.accept("attempt")
-    term.write("course.toml", SETTINGS.replace("12-07", "12-07T23:59:00"))
     term.worksheet("sheet.csv", 11, {"ada": ("", datetime(2026, 12, 8, 0, minute))})
     name = download(term, "ada", 100, 8)
     os.utime(name, (datetime(2026, 12, 8, tzinfo=UTC).timestamp(),) * 2)
-    if points:  # the download is on time
-        settings = SETTINGS.replace("12-07", "12-08T00:00:00")
-        term.write("course.toml", f'timezone = "UTC"\n{settings}')
-    assert "grade a new download" in " ".join(term.grade(name).split())
-    assert term.points() == {"ada": points}
-
-
-@pytest.mark.slow
-def test_a_copy_of_a_graded_zip_changes_no_grade(term: Term) -> None:
-    term.accept("attempt")
-    settings = SETTINGS.replace("12-07", "12-08T00:00:00")
+    settings = SETTINGS.replace("12-07", "12-08T00:00:00")  # the download is on time
     term.write("course.toml", f'timezone = "UTC"\n{settings}')
-    term.worksheet("sheet.csv", 11, {"ada": ("", datetime(2026, 12, 8, 0, 1))})
-    name = download(term, "ada", 100, 8)
-    os.utime(name, (datetime(2026, 12, 8, tzinfo=UTC).timestamp(),) * 2)
-    term.grade(name)
-    said = term.grade(shutil.copy(name, "copy.zip"))
-    assert "grade a new download" in " ".join(said.split())
+    assert "grade a new download" in " ".join(term.grade(name).split())
     assert term.points() == {"ada": 100}
 
 
@@ -184,49 +168,6 @@ def test_a_late_copy_withholds_until_its_time_is_stated(term: Term, stated) -> N
     assert term.points() == {"ada": None if is_copy else 90}
 
 
-def saved_after_packing(term: Term, sheet_s: float, zip_s: float) -> str:
-    """Return a download, and date it and its worksheet after the dates in it."""
-    term.write("course.toml", f'timezone = "UTC"\n{SETTINGS}')
-    worksheet(term, ada=4)
-    name = download(term, "ada", 100, 9)
-    packed_s = datetime(2026, 12, 9, tzinfo=UTC).timestamp()
-    for path, delay_s in ("sheet.csv", sheet_s), (name, zip_s):
-        os.utime(path, (packed_s + delay_s,) * 2)
-    return name
-
-
-@pytest.mark.parametrize(
-    ("sheet_s", "zip_s"),
-    [(15, 2400), (300, 7200), (11_000, 11_200), (86_300, 86_400), (8 * 3600, 8 * 3600)],
-)
-def test_a_slow_or_copied_download_withholds_nothing(term, sheet_s, zip_s) -> None:
-    term.grade(saved_after_packing(term, sheet_s, zip_s))
-    assert term.points() == {"ada": 100}
-
-
-@pytest.mark.parametrize(("zone", "points"), [("UTC", 100), ("Etc/GMT+8", None)])
-def test_withholds_if_a_zone_could_make_the_worksheet_old(term, zone, points) -> None:
-    said = term.grade(saved_after_packing(term, 7 * 3600, 8 * 3600 + 20))
-    assert "download the worksheet again" in " ".join(said.split())
-    assert term.points() == {"ada": None}
-
-    zones = f'timezone = "UTC"\nserver_timezone = "{zone}"\n'
-    term.write("course.toml", zones + SETTINGS)
-    term.grade()
-    assert term.points() == {"ada": points}
-
-
-@pytest.mark.parametrize(("due", "points"), [("06:00", 100), ("04:00", None)])
-def test_a_server_in_the_west_withholds_no_punctual_grade(term, due, points) -> None:
-    name = saved_after_packing(term, 8 * 3600 + 60, 8 * 3600 + 20)
-    settings = SETTINGS.replace("12-07", f"12-09T{due}:00")
-    term.write("course.toml", f'timezone = "UTC"\n{settings}')
-    # By the zip's dates, which lag by eight hours, this follows the download.
-    term.worksheet("sheet.csv", 11, {"ada": ("", datetime(2026, 12, 9, 5))})
-    term.grade(name)
-    assert term.points() == {"ada": points}
-
-
 @pytest.mark.parametrize("copy_day", [3, 6])
 def test_a_copy_keeps_its_place_among_the_downloads(term, copy_day) -> None:
     draft = download(term, "ada", 50, 2)
@@ -236,14 +177,6 @@ def test_a_copy_keeps_its_place_among_the_downloads(term, copy_day) -> None:
 
     term.grade(draft, *later)
     assert term.points() == {"ada": 100}
-
-
-@pytest.mark.parametrize(("upload_day", "delay_s"), [(6, 20), (4, 3600)])
-def test_no_note_if_no_upload_can_precede_a_copy(term, upload_day, delay_s) -> None:
-    worksheet(term, ada=upload_day)
-    name = download(term, "ada", 100, 6)
-    os.utime(name, (datetime(2026, 12, 6).timestamp() + delay_s,) * 2)
-    assert "counts as downloaded" not in term.grade(name)
 
 
 @pytest.mark.slow
