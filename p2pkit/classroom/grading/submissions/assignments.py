@@ -240,8 +240,8 @@ def titles(label: Label) -> list[str]:
 
 def _labs_by_submitter(files: Iterable[_File]) -> list[set[str]]:
     """Return the labs of each submitter's work, or else those of her blank handouts."""
-    worked = defaultdict(set)
-    blank = defaultdict(set)
+    worked: dict[str, set[str]] = defaultdict(set)
+    blank: dict[str, set[str]] = defaultdict(set)
     for attempt, sighting in files:
         labs = blank if attempt.is_untouched else worked
         labs[sighting.label.text].add(attempt.lab)
