@@ -170,6 +170,15 @@ def test_a_download_gives_no_id_to_a_group_with_other_members(term: Term) -> Non
     assert '"Team A" = ID' in release().output
 
 
+@pytest.mark.slow
+def test_swapped_ids_are_refused_if_a_download_shows_it(term: Term) -> None:
+    grade_groups(term)
+    term.write("course.toml", SETTINGS + '[group_ids]\n"Team A" = 1\n"R&D_2" = 3')
+
+    assert "the id 1, which a download has for R&D_2" in release().output
+    assert not Path("handout.zip").exists()
+
+
 def write_statuses(term: Term, statuses: Mapping[str, str], *, names: bool) -> None:
     headings = ["Status", "Grade", "Maximum grade", "Last modified (submission)"]
     people = ["Full name", "ID number"] if names else []
@@ -259,3 +268,19 @@ def test_an_anonymous_handout_stays_its_students_own(term: Term) -> None:
     assert not signs("Participant 32")
     assert not signs("ada", "Participant 32")
     assert signs("ben", "Participant 31")
+
+
+def test_a_second_upload_does_not_grade_an_attempt_without_a_file(term: Term) -> None:
+    write_statuses(term, BOTH, names=True)
+    term.grade(download(term, {"Ben Li_31": 80, "Ada Li_32": 60}))
+    write_statuses(term, BOTH | {"ada": "Reopened -  - "}, names=True)
+
+    said = term.grade()
+
+    assert uploaded(term) == {"Participant 31": "40"}
+    assert uploaded(term, f"{LAB}-reopened") == {"Participant 32": "30"}
+    assert f"import/{LAB}-reopened.csv has the grades" in said
+
+    write_statuses(term, BOTH, names=True)
+    term.grade()
+    assert not Path(f"grades/import/{LAB}-reopened.csv").exists()

@@ -14,6 +14,7 @@ from p2pkit.classroom.grading.reports.spreadsheets import IdentityColumns, Table
 from p2pkit.classroom.grading.submissions.downloads import OUTGOING
 from p2pkit.classroom.grading.submissions.platforms import COLUMNS
 from p2pkit.classroom.grading.submissions.register import Register
+from p2pkit.classroom.grading.submissions.statuses import reopened_in
 from p2pkit.classroom.lab_files.rosters import Roster, Student, participant_in
 from p2pkit.classroom.lab_files.tables import plain_word, plain_words
 from p2pkit.core import LabError
@@ -109,6 +110,19 @@ def import_table(
     if platform == "Brightspace":
         return [[*table[0], END_OF_LINE], *([*row, "#"] for row in table[1:])]
     return _for_blackboard(table, rows)
+
+
+def split_reopened(table: Table, sheet: Roster) -> tuple[Table, Table]:
+    """Return the rows of an import table for submitted work, and for reopened attempts.
+
+    Moodle gives an uploaded grade to the newest attempt, even if that has no file.
+    """
+    ids = reopened_in(sheet)
+    identifiers = {student.row[0] for student in sheet.students if student.id in ids}
+    headings, *rows = table
+    submitted = [row for row in rows if row[0] not in identifiers]
+    reopened = [row for row in rows if row[0] in identifiers]
+    return [headings, *submitted], [headings, *reopened]
 
 
 def excused(grades: Sequence[Grade], sheet: Roster, wanted: str) -> list[str]:

@@ -40,7 +40,8 @@ def handout_folders(
             _participant_folder(sheet, student) or student.id: [student.id]
             for student in sheet.students
         }
-    ids = _downloaded_ids(sheet, groups, attempts) | dict(stated)
+    downloaded = _downloaded_ids(sheet, groups, attempts)
+    ids = downloaded | dict(stated)
     names = [name for name in groups if not NO_GROUP.fullmatch(name)]
     if not ids.keys() >= {*names}:
         table = ", ".join(
@@ -61,14 +62,28 @@ def handout_folders(
             "group; form the groups in Moodle, and download the worksheet again"
         )
         raise LabError(reason)
-    uses = Counter(ids[name] for name in names)
-    if same := [f"{name} ({ids[name]})" for name in names if uses[ids[name]] > 1]:
+    ids = {name: ids[name] for name in names}
+    _require_distinct(ids, downloaded)
+    return {_folder(name, ids[name]): groups[name] for name in names}
+
+
+def _require_distinct(ids: Mapping[str, int], downloaded: Mapping[str, int]) -> None:
+    """Refuse an id that two groups have, or that a download has for another group."""
+    uses = Counter(ids[name] for name in ids)
+    if same := [f"{name} ({ids[name]})" for name in ids if uses[ids[name]] > 1]:
         reason = (
             f"no zip is written: the groups {', '.join(same)} share an id; give each "
             "its own in group_ids"
         )
         raise LabError(reason)
-    return {_folder(name, ids[name]): groups[name] for name in names}
+    owners = {number: name for name, number in downloaded.items()}
+    for name in ids:
+        if owners.get(ids[name], name) != name:
+            reason = (
+                f"no zip is written: group_ids gives {name} the id {ids[name]}, which "
+                f"a download has for {owners[ids[name]]}; correct it"
+            )
+            raise LabError(reason)
 
 
 def feedback_folders(grades: Sequence[Grade], register: Register) -> Folders:

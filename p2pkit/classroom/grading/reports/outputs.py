@@ -35,7 +35,8 @@ PAUSE_FACTOR = 20
 
 OUTPUTS = (
     "feedback/*/{}.html", "journal/*.{}.json", "import/{}.csv",
-    "import/{}-feedback.zip", "review/{}.html", "review/{}.json", "review/*.{}.html",
+    "import/{}-reopened.csv", "import/{}-feedback.zip", "review/{}.html",
+    "review/{}.json", "review/*.{}.html",
 )  # fmt: skip
 """The files that are written for a lab, and removed when their grades are gone."""
 
@@ -125,9 +126,19 @@ class Outputs:
         decisions = self.report.decisions
         try:
             table = exports.import_table(rows, sheet, column, decisions, self._columns)
-            self._write(f"import/{slug}.csv", spreadsheets.csv_of(table).encode())
         except LabError as error:
             decisions.append(f"import/{slug}.csv is not written: {error}")
+            return
+        table, reopened = exports.split_reopened(table, sheet)
+        self._write(f"import/{slug}.csv", spreadsheets.csv_of(table).encode())
+        if len(reopened) > 1:
+            name = f"import/{slug}-reopened.csv"
+            self._write(name, spreadsheets.csv_of(reopened).encode())
+            self.report.information.append(
+                f"{name} has the grades of students whose reopened attempt has no "
+                "file yet. Upload it only if Moodle lacks these grades: where attempts "
+                "are granted automatically, that costs each student one"
+            )
 
     def _write_review(self, slug: str, grades: Sequence[Grade]) -> None:
         course = self.folder.course
