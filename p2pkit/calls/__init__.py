@@ -4,8 +4,9 @@ Start with ``summary``: the table, the sentence and the figure of a call come fr
 
 - Which messages are the call's: ``joined_log``, ``connections``, ``call_log``,
   ``broadcasts``, ``background``, ``pending``, ``uncounted``.
-- Its summary: ``summary_builder``, ``hops``, ``result_sources``, ``accounts``,
-  ``summary_text``; ``path_summary`` if there is only a trace.
+- Its summary: ``summary_builder``, ``hops``, ``accounts``, ``summary_text``;
+  ``path_summary`` if there is only a trace.
+- Who gave its result: ``result``, ``result_sources``, ``contents``.
 - For a view: ``following``, ``lookup_steps``, ``narration``, ``steps``, ``packets``;
   ``silent_call`` if it sent nothing.
 - For `measure_cost`: ``cost``, ``measured_calls``, ``cost_notes``, ``cost_packets``,

@@ -39,7 +39,7 @@ class MeasuredCall(NamedTuple):
 
     `billed` has the messages whose bytes count for it. A round of gossip may serve
     several calls, but its bytes count only for one. The last three fields are from
-    the methods of `SummaryBuilder`.
+    `SummaryBuilder`.
     """
 
     operation: FollowedOperation
@@ -142,7 +142,7 @@ def summarize_calls(
             moves = billed[message].part == USEFUL != earlier[message].part
             del (earlier if moves else billed)[message]
         billed_in.update(dict.fromkeys(billed, billed))
-        outcome = built.has_result(), built.result_s(), built.spread_s()
+        outcome = built.result.exists, built.result.delay_s(), built.spread_s()
         measured.append(MeasuredCall(call, call_log, built.summary, billed, *outcome))
     return measured
 

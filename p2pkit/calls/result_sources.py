@@ -1,132 +1,160 @@
-"""Traces a result back to the node that supplied it.
+"""Follows an answer back to the node that supplied it, and finds the route there.
 
 The chain of causes is not enough: a relay that waits for several replies answers on
 the last of them, whichever held the result.
 """
 
 from collections import defaultdict
-from collections.abc import Mapping
 
-from msgspec.structs import asdict
-
-from p2pkit.calls.hops import Parents
+from p2pkit.calls.call_log import CallLog
+from p2pkit.calls.contents import Contents
 from p2pkit.calls.joined_log import LoggedMessage
-from p2pkit.calls.summary import CallMessage
+from p2pkit.calls.summary import CallMessage, CallSummary
 from p2pkit.cluster.telemetry.causes import LogEntry
-from p2pkit.core import Codec
+
+Way = list[LoggedMessage]
 
 
 class ResultSources:
-    """The ways on which results came back to `origin`; `by_logged` has each role."""
+    """The ways on which answers came back; `returns` are the messages that go back."""
 
     def __init__(
         self,
-        parents: Parents,
-        by_logged: Mapping[LoggedMessage, CallMessage],
-        origin: str,
+        call_log: CallLog,
+        summary: CallSummary,
+        by_logged: dict[LoggedMessage, CallMessage],
+        returns: set[LoggedMessage],
+        contents: Contents,
     ) -> None:
-        self._parents = parents
+        self._parents = call_log.parents
+        self._returned = call_log.operation.result
+        self._summary = summary
         self._by_logged = by_logged
-        self._origin = origin
-        links = {
-            (sent.source, sent.target)
-            for sent in by_logged
-            if by_logged[sent].is_forward
+        self._by_number = dict(enumerate(by_logged, 1))
+        self._returns = returns
+        self._contents = contents
+        links = {(sent.source, sent.target) for sent in summary.forward}
+        self._is_one_route = len(links) == len({source for source, _ in links})
+        passed_on = {
+            (self._parents[message], message.sent.is_useful) for message in returns
         }
-        senders = {source for source, _ in links}
-        self.is_one_route = len(links) == len(senders)  # as in a recursive lookup
-        results = [
-            message
-            for message in by_logged
-            if message.sent.is_useful and not by_logged[message].is_forward
-        ]
-        passed_on = {parents[result] for result in results}
-        self._gathered = defaultdict[str, list[LoggedMessage]](list)
-        for result in results:
-            if result.receipts and result not in passed_on:
-                self._gathered[result.target].append(result)
+        self._gathered = defaultdict[tuple[str, bool | None], Way](list)
+        for message in filter(returns.__contains__, by_logged):
+            if (message, message.sent.is_useful) not in passed_on:
+                self._gathered[message.target, message.sent.is_useful].append(message)
 
-    def first_sent(self, result: LoggedMessage) -> LoggedMessage | None:
-        """Return the message with which a result began its way back.
-
-        Return None if a relay may have made it from several results.
-        """
-        while inputs := self._inputs_of(result):
-            if len(inputs) > 1:
+    def start_of(self, answer: LoggedMessage) -> LoggedMessage | None:
+        """Return the message with which an answer began its way back, if certain."""
+        way_back = [answer]
+        while inputs := self._inputs_of(way_back[-1]):
+            if len(inputs) > 1:  # a relay may have made it from several
                 return None
-            result = inputs[0]
-        return result
+            way_back += inputs
+        start = way_back[-1]
+        if start is answer:
+            is_direct = self._parents[answer] is self._contents.requests[answer]
+            if is_direct or answer.sent.is_useful:
+                return answer
+        if not answer.sent.is_useful and self._may_overshoot(way_back):
+            return None
+        if self._is_one_route or not answer.sent.is_reply:  # each hop may rewrite it
+            return start
+        # Unless they kept what was returned, a relay may have put in its own result.
+        sent = self._contents.texts(start)
+        arrived = self._contents.texts(answer)
+        kept = [text for name, text in sent.items() if arrived.get(name) == text]
+        return start if sent == arrived or repr(self._returned) in kept else None
 
-    def _inputs_of(self, result: LoggedMessage) -> list[LoggedMessage]:
-        """Return the results that the sender of this one had yet to pass on."""
-        if result.source == self._origin:  # they led to the next request
+    def _inputs_of(self, answer: LoggedMessage) -> Way:
+        """Return the answers that the sender of this one had yet to pass on."""
+        if answer.source == self._summary.origin:  # they led to the next request
             return []
-        inputs = [
-            gathered
-            for gathered in self._gathered[result.source]
-            if has_arrived_before(gathered, result.sent)
-        ]
-        if cause := self._parents[result]:
-            is_unchanged = cause.sent.what == result.sent.what
-            inputs = [cause] if is_unchanged else [*inputs, cause]
+        gathered = self._gathered[answer.source, answer.sent.is_useful]
+        inputs = [x for x in gathered if has_arrived_before(x, answer.sent)]
+        if cause := self._parents[answer]:
+            # An answer that returns by another way counts as forward until it turns.
+            kinds = answer.sent.kind, self._contents.question_of(answer)
+            if cause in self._returns or cause.sent.kind == kinds[0] != kinds[1]:
+                is_unchanged = cause.sent.what == answer.sent.what
+                inputs = [cause] if is_unchanged else [*inputs, cause]
+        is_blank = self._contents.is_blank
         return [
-            message for message in inputs if self._by_logged[message].role == "result"
+            message
+            for message in inputs
+            if (message.sent.is_useful or not answer.sent.is_useful)
+            and self._by_logged[message].role != "wasted"
+            and (is_blank(answer) or not is_blank(message))
         ]
 
-
-def is_kept(
-    first: LoggedMessage, last: LoggedMessage, returned: object, codec: Codec
-) -> bool:
-    """Return whether relays kept a whole reply, or the field that the call returned.
-
-    If not, one of them may have answered with a result of its own.
-    """
-    if first is last or not last.sent.is_reply:  # each hop may encrypt what it routes
-        return True
-    sent = _fields_of(first, codec)
-    arrived = _fields_of(last, codec)
-    kept = [value for name, value in sent.items() if arrived.get(name) == value]
-    return sent == arrived or repr(returned) in kept
-
-
-def with_value(
-    replies: list[LoggedMessage], value: bytes, codec: Codec
-) -> list[LoggedMessage]:
-    """Return the replies that have exactly this value in a field."""
-    text = repr(value)
-    return [reply for reply in replies if text in _fields_of(reply, codec).values()]
-
-
-def may_overshoot(
-    way_out: list[LoggedMessage], way_back: list[LoggedMessage], codec: Codec
-) -> bool:
-    """Return whether a holder may have asked a neighbor; latest messages come first."""
-    last = way_back[0]
-    answerers = [hit.source for hit in way_back if hit.sent.kind == last.sent.kind]
-    answerer = answerers[-1]
-    is_new_request = len({step.sent.kind for step in way_out[:2]}) > 1
-    if way_out[0].target == answerer:
-        # A neighbor's response that is no `Reply` can count as a further step out.
-        if len({step.sent.kind for step in way_out if step.target == answerer}) > 1:
+    def _may_overshoot(self, way_back: Way) -> bool:
+        """Return whether it may begin at a neighbor that the holder has asked."""
+        last, start = way_back[0], way_back[-1]
+        way_out = self._way_to(start)[::-1]
+        if not way_out:
             return True
-        if not is_new_request or last is way_back[-1]:
+        kind = last.sent.kind
+        answerer = [hit.source for hit in way_back if hit.sent.kind == kind][-1]
+        if not self._is_one_route and any(x.sent.kind == kind for x in way_out):
+            return True  # its class goes both ways
+        is_new_request = len({step.sent.kind for step in way_out[:2]}) > 1
+        if way_out[0].target == answerer:
+            if not is_new_request or last is start:
+                return False
+        elif is_new_request:
+            return True  # the last node got a new request, not a query passed on
+        # Relays may change a hit's class, but they keep some news from the last node.
+        asked = self._contents.texts(way_out[0]).values()
+        news = set(self._contents.texts(start).values()).difference(asked)
+        return news.isdisjoint(self._contents.texts(last).values())
+
+    def route_to(self, start: LoggedMessage) -> list[CallMessage]:
+        """Return the forward messages that led to the sender of a result."""
+        route = [self._by_logged[message] for message in self._way_to(start)]
+        if not route:
+            return route
+        # If the caller asked several at once, none has led it to another.
+        asked = {x.target: x for x in self._summary.forward[::-1] if not x.parent}
+        is_direct = route[-1].source == self._summary.origin and len(asked) > 1
+        if is_direct and self._summary.route == "all" and start.source in asked:
+            return [asked[start.source]]
+        # A neighbor's response that is no `Reply` can count as a further step out.
+        is_new_class = all(sent.kind != route[-1].kind for sent in route[:-1])
+        if len(route) > 2 and is_new_class and route[-3].target == route[-1].target:
+            del route[-2:]
+        while len(route) > 1 and route[-1].target == route[-2].target:
+            route.pop()  # a further exchange brings it no nearer
+        return route
+
+    def _way_to(self, start: LoggedMessage) -> Way:
+        """Return the forward messages before this one, without the dead ends."""
+        ancestors = [start]
+        while parent := self._by_logged[ancestors[-1]].parent:
+            ancestors.append(self._by_number[parent])
+        way: Way = []
+        for message in reversed(ancestors):
+            if (answer := self._parents[message]) and answer in self._returns:
+                own = (
+                    n
+                    for n in reversed(range(len(way)))
+                    if way[n].source == message.source
+                )
+                place = next(own, None)
+                if place is not None and self._is_dead_end(way[place], answer, message):
+                    del way[place:]
+            way.append(message)
+        return way[:-1]
+
+    def _is_dead_end(
+        self, request: LoggedMessage, answer: LoggedMessage, following: LoggedMessage
+    ) -> bool:
+        """Return whether a node's request has only delayed its following message."""
+        if following in self._returns:
+            return answer.source != following.target
+        if self._summary.route != "all" or request.target == following.target:
             return False
-    elif is_new_request:
-        return True  # the last node got a new request, not a query that was passed on
-    # Relays may change a hit's class, but they keep some news from the last node.
-    asked = _fields_of(way_out[0], codec).values()
-    news = set(_fields_of(way_back[-1], codec).values()).difference(asked)
-    return news.isdisjoint(_fields_of(last, codec).values())
-
-
-def _fields_of(reply: LoggedMessage, codec: Codec) -> dict[str, str]:
-    payload, _ = reply.sent.what
-    try:
-        fields = asdict(codec.decode(payload))
-    except Exception:  # noqa: BLE001  # the user's codec, on what may be a prefix
-        fields = {"payload": payload}
-    # As text, since a call may return an array, whose == gives no truth value.
-    return {name: repr(value) for name, value in fields.items() if name != "tid"}
+        peer = repr(following.sent.peer)
+        is_named = any(peer in text for text in self._contents.texts(answer).values())
+        return not (is_named and request.sent.kind == following.sent.kind)
 
 
 def has_arrived_before(incoming: LoggedMessage, entry: LogEntry) -> bool:

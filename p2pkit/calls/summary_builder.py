@@ -7,7 +7,6 @@ which requests were unneeded, and its description which messages are useful.
 
 from collections.abc import Iterator
 from functools import cached_property
-from itertools import takewhile
 from math import inf
 from typing import TYPE_CHECKING
 
@@ -15,15 +14,9 @@ from p2pkit.calls.accounts import account_of
 from p2pkit.calls.attack_messages import mark_attack
 from p2pkit.calls.call_log import CallLog
 from p2pkit.calls.hops import places_of
-from p2pkit.calls.joined_log import UNSEEN, LoggedMessage, cause_of
+from p2pkit.calls.joined_log import UNSEEN, LoggedMessage
 from p2pkit.calls.lookup_steps import match_steps
-from p2pkit.calls.result_sources import (
-    ResultSources,
-    has_arrived_before,
-    is_kept,
-    may_overshoot,
-    with_value,
-)
+from p2pkit.calls.result import Result
 from p2pkit.calls.summary import (
     DOWN,
     OVERHEAD,
@@ -38,10 +31,8 @@ from p2pkit.calls.summary import (
     summarize_hops,
 )
 from p2pkit.cluster.control.operations import FollowedOperation
-from p2pkit.core import Contact, Finished, Record
+from p2pkit.core import Finished, Record
 from p2pkit.core.driver import VIA_TIMER
-from p2pkit.core.hops import hops_to_result
-from p2pkit.core.operations import is_miss
 from p2pkit.protocols.registry import find_description
 
 if TYPE_CHECKING:
@@ -82,7 +73,8 @@ class SummaryBuilder:
     """Makes the `summary` of an operation's messages, without its words.
 
     `by_logged` has the `CallMessage` of each logged message. `steps` has what a lookup
-    recorded about each of its requests, and `lookup` is the last such record.
+    recorded about each of its requests, and `lookup` is the last such record. `result`
+    has marked the summary's finders and the route to the first.
     """
 
     def __init__(
@@ -111,8 +103,8 @@ class SummaryBuilder:
         }
         senders = (message.source for message in call_log.parents)
         origin = operation.origin or next(senders, "")
-        self._own_ends = [end for end in ends if end.node == origin]
-        keys = [end.what.target for end in self._own_ends if end.what.target]
+        own_ends = [end for end in ends if end.node == origin]
+        keys = [end.what.target for end in own_ends if end.what.target]
         self.summary = CallSummary(
             title=operation.title,
             origin=origin,
@@ -122,12 +114,10 @@ class SummaryBuilder:
             is_attack=call_log.is_attack,
             key=keys[-1] if keys else None,
         )
-        self._last = None  # the call returned on its receipt
-        if self._own_ends:
-            self._last = call_log.causes[cause_of(self._own_ends[-1])]
         self._returns = set[LoggedMessage]()
         self._repeats = set(self._repeated_replies())
         self._build()
+        self.result = Result(run, call_log, self.summary, self.by_logged, self._returns)
 
     def is_return(self, message: LoggedMessage) -> bool:
         """Return whether a message goes back along the way on which it was caused."""
@@ -136,19 +126,6 @@ class SummaryBuilder:
     def is_copy(self, message: CallMessage) -> bool:
         """Return whether a message carries one of the operation's broadcasts."""
         return message.kind in self._broadcasts.kinds
-
-    def has_result(self) -> bool:
-        """Return whether the call has returned something that it looked for or made."""
-        operation = self._operation
-        if operation.ended_s is None or operation.error or self.summary.is_attack:
-            return False
-        result = operation.result
-        return not (is_miss(result) or self._broadcasts.is_id(result))
-
-    def result_s(self) -> float | None:
-        """Return the time until the caller had its first result, if that is known."""
-        at_s = self._first_result_at_s() if self.has_result() else None
-        return None if at_s is None else max(0.0, at_s - self._operation.began_s)
 
     def spread_s(self) -> float | None:
         """Return the time until the last of the nodes that it reached was reached."""
@@ -181,9 +158,6 @@ class SummaryBuilder:
                 call_message.delayed_by = message.cut
             else:
                 call_message.held_by = message.cut
-        if not self._operation.error:
-            self._trace_result()
-            summary.result_hops = self._result_hops()
         summary.others += len(reached - self._operation.alive)  # they have joined since
         summary.down = sorted(
             {sent.target for sent in summary.messages if sent.loss == DOWN}
@@ -325,237 +299,6 @@ class SummaryBuilder:
         if message in self._broadcasts.firsts or message.sent.is_useful:
             return USEFUL
         return UNCLASSIFIED if message.sent.is_useful is None else OVERHEAD
-
-    # The result.
-
-    def _trace_result(self) -> None:
-        """Find the nodes from which the result came, and the way to the first."""
-        last = self._last
-        sources = ResultSources(
-            self._call_log.parents, self.by_logged, self.summary.origin
-        )
-        codec = self._run.wire_class.codec
-        starts = []
-        for result in self._results(last):
-            start = sources.first_sent(result)
-            if start is None:
-                return
-            returned = self._operation.result
-            if not (sources.is_one_route or is_kept(start, result, returned, codec)):
-                return
-            starts.append(start)
-        if self._requests:  # of the holders that a lookup has asked, the nearest
-            starts.sort(key=self._hops_to_finder)
-        self.summary.finders = list(dict.fromkeys(start.source for start in starts))
-        route = []
-        if starts:
-            route = self._route_to_finder(starts[0])
-        elif (
-            last and last.sent.is_useful is None and not self.by_logged[last].is_forward
-        ):
-            is_known = self._holds_result(last, is_one_route=sources.is_one_route)
-            route = _without_exchange(self._ancestors(last)) if is_known else []
-        for message in route:
-            message.leads = True
-
-    def _first_result_at_s(self) -> float | None:
-        operation = self._operation
-        last = self._last
-        if not self._own_ends or self._own_ends[-1].cause == operation.cause:
-            return operation.ended_s  # it has returned without waiting
-        if offers := list(self._offers(last)):
-            if isinstance(operation.result, bytes):
-                offers = self._results(last)
-            return offers[0].arrived_s if offers else None
-        if self._requests or (last and last.sent.is_useful is not None):
-            return operation.ended_s  # no message had it, as with a lookup's peers
-        carrier = self._undeclared_result()
-        return carrier.arrived_s if carrier else None
-
-    def _undeclared_result(self) -> LoggedMessage | None:
-        """Return the first message with the result, for a class that names none."""
-        result = self._operation.result
-        received = [
-            message
-            for message in self._by_arrival
-            if message.target == self.summary.origin
-            and self.is_return(message)
-            and has_arrived_before(message, self._own_ends[-1])
-        ]
-        codec = self._run.wire_class.codec
-        if isinstance(result, bytes) and (exact := with_value(received, result, codec)):
-            return exact[0]
-        may_be_gathered = len(received) > 1 and isinstance(result, list | set | dict)
-        is_traced = any(message.leads for message in self.summary.messages)
-        return self._last if is_traced and not may_be_gathered else None
-
-    def _result_hops(self) -> int | None:
-        """Return the hops to the node that gave the result, if there is one."""
-        summary = self.summary
-        hops = max((sent.hop for sent in summary.messages if sent.leads), default=None)
-        result = self._operation.result
-        if summary.finders:
-            return hops
-        if is_miss(result) or summary.is_attack:
-            return None
-        if not summary.messages:  # the caller had it
-            return None if self._broadcasts.informed else 0
-        if (recorded := self._recorded_hops()) is not None:
-            return recorded
-        return self._hops_to_peer(result) if hops is None else hops
-
-    def _recorded_hops(self) -> int | None:
-        """Return the hops to the result by the caller's steps, if it alone asked."""
-        summary = self.summary
-        if any(sent.source != summary.origin for sent in summary.forward):
-            return None
-        return hops_to_result(self._own_ends[-1].what.steps) if self._own_ends else None
-
-    def _hops_to_peer(self, result: object) -> int | None:
-        """Return the hops of a lookup whose result is a peer, or the closest peers."""
-        peer = result[0] if isinstance(result, list | tuple) else result
-        if not isinstance(peer, Contact):
-            return None
-        name = self._run.frame_builder.names.of_address(peer.address)
-        forward = self.summary.forward
-        asked = [sent.hop for sent in forward if sent.is_first and sent.target == name]
-        if asked or self._last is None:
-            return next(iter(asked), None)
-        # Else a reply has named it; that is certain only if it asked one at a time.
-        answered = [sent.parent for sent in forward if sent.role != "lost"]
-        is_sequential = len(answered) == len(set(answered))
-        return self.by_logged[self._last].hop if is_sequential else None
-
-    def _holds_result(self, last: LoggedMessage, *, is_one_route: bool) -> bool:
-        """Return whether the result can only be from the answer that ended the call."""
-        if all(sent.source == self.summary.origin for sent in self.summary.forward):
-            return is_one_route or self._is_sole_answer(last)
-        chain = [last]
-        while cause := self._call_log.parents[chain[-1]]:
-            chain.append(cause)
-        way_back = list(takewhile(self.is_return, chain))
-        way_out = chain[len(way_back) :]
-        if not way_back:
-            return False
-        if way_out and may_overshoot(way_out, way_back, self._run.wire_class.codec):
-            return False
-        if is_one_route:
-            return True
-        if any(message.sent.kind == last.sent.kind for message in way_out):
-            return False  # it came back by another way, so the route would overshoot
-        result = self._operation.result
-        is_empty = is_miss(result) or (
-            isinstance(result, int | str | bytes) and not result
-        )
-        return not is_empty and self._is_first_answer(chain, way_back)
-
-    def _is_first_answer(
-        self, chain: list[LoggedMessage], way_back: list[LoggedMessage]
-    ) -> bool:
-        """Return whether no node of a chain of causes had received another answer.
-
-        Such a node may have chosen between its answers, or combined them.
-        """
-        last_acts = {message.source: message.sent for message in reversed(chain)}
-        last_acts[self.summary.origin] = self._own_ends[-1]
-        for answer in self._returns.difference(way_back):
-            act = last_acts.get(answer.target)
-            if act and has_arrived_before(answer, act):
-                return False
-        return True
-
-    def _is_sole_answer(self, last: LoggedMessage) -> bool:
-        """Return whether a caller that alone asked gathered no reply with `last`.
-
-        A node that gathers replies acts on the last, whichever held the result.
-        """
-        request = self._cause_of(last)
-        for reply in self._returns:
-            other = self._cause_of(reply)
-            if request and other and other is not request:
-                is_sent_together = other.parent == request.parent
-                if is_sent_together and reply.arrived_s <= last.arrived_s:
-                    return False
-        return True
-
-    def _ancestors(self, message: LoggedMessage) -> list[CallMessage]:
-        """Return the forward messages that led to a message, earliest first."""
-        ancestors = []
-        ancestor = self.by_logged[message]
-        while ancestor.parent:
-            ancestor = self.summary.messages[ancestor.parent - 1]
-            ancestors.append(ancestor)
-        return ancestors[::-1]
-
-    def _hops_to_finder(self, result: LoggedMessage) -> int:
-        return max((sent.hop for sent in self._route_to_finder(result)), default=0)
-
-    def _route_to_finder(self, result: LoggedMessage) -> list[CallMessage]:
-        """Return the way to a result's sender, without what it asked others first."""
-        route = self._ancestors(result)
-        targets = [message.target for message in route]
-        cause = self._cause_of(result)
-        has_asked = cause and not cause.is_forward and cause.source != result.target
-        if has_asked and result.source in targets:
-            return route[: targets.index(result.source) + 1]
-        return _without_exchange(self._without_detour(route))
-
-    def _without_detour(self, route: list[CallMessage]) -> list[CallMessage]:
-        """Return the first message alone, if the caller asked several peers at once.
-
-        When it asks one of them again, the peer that woke it has not led it there.
-        """
-        summary = self.summary
-        if summary.route != "all" or not route or route[-1].source != summary.origin:
-            return route
-        asked = {
-            sent.target: sent
-            for sent in summary.forward
-            if sent.is_first and not sent.parent
-        }
-        finder = route[-1].target
-        return [asked[finder]] if len(asked) > 1 and finder in asked else route
-
-    def _results(self, last: LoggedMessage | None) -> list[LoggedMessage]:
-        """Return the messages that brought the result to the caller, earliest first."""
-        offers = list(self._offers(last))
-        if not self._requests:  # a search returns all hits, but a lookup may reject one
-            return offers
-        result = self._operation.result
-        if not isinstance(result, bytes):
-            return [offer for offer in offers if offer is last]
-        if exact := with_value(offers, result, self._run.wire_class.codec):
-            return exact
-        # The value is nested in a field, or too long for the log.
-        return [
-            offer
-            for offer in offers
-            if offer is last or (result and result in offer.sent.what[0])
-        ]
-
-    def _offers(self, last: LoggedMessage | None) -> Iterator[LoggedMessage]:
-        """Yield the results that reached the caller in time, earliest first."""
-        operation = self._operation
-        if operation.ended_s is None or operation.result is None:
-            return
-        end = self._own_ends[-1] if self._own_ends else None
-        returned_s = end.at_s if end else operation.ended_s
-        for message in self._by_arrival:
-            is_result = (
-                message.sent.is_useful and not self.by_logged[message].is_forward
-            )
-            is_in_time = message.arrived_s < returned_s or message is last
-            if self._requests and end:  # also within one tick of the clock
-                is_in_time |= has_arrived_before(message, end)
-            if is_result and is_in_time and message.target == self.summary.origin:
-                yield message
-
-
-def _without_exchange(route: list[CallMessage]) -> list[CallMessage]:
-    """Return a route without the further requests to the node at its end."""
-    while len(route) > 1 and route[-1].target == route[-2].target:
-        route.pop()
-    return route
 
 
 def _call_message(message: LoggedMessage, number: int) -> CallMessage:

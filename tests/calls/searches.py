@@ -101,14 +101,17 @@ def undeclared(kind):
     return type(kind.__name__, (kind,), {"description": Description()})
 
 
+def declaring(kind, *classes):
+    """Return a class that calls all messages of some classes useful, even a miss."""
+    description = Description(useful=lambda message: isinstance(message, classes))
+    return type(kind.__name__, (kind,), {"description": description})
+
+
 KINDS = AtOnce, Exhaustive, Lingering, InTurn
 
 
 def judge(seed, kinds=KINDS, **options):
-    """Search a random graph, and return a verdict or else the wrong sentence.
-
-    The verdicts are "right", "no source", and "route only": a path to a holder.
-    """
+    """Search a random graph; return "right", "no source" or the wrong sentence."""
     rng = random.Random(seed)
     kind = rng.choice(kinds)
     nodes = rng.choice([12, 16, 24])
@@ -121,13 +124,11 @@ def judge(seed, kinds=KINDS, **options):
         summary = final_report(cluster).summary
     route = [message.target for message in summary.messages if message.leads]
     if not (named := re.search(r"from (n\d+) \(hop (\d+)\)", summary.sentence)):
-        if not route:
-            return "no source"
-        is_path_to_holder = hops_by_holder.get(route[-1]) == len(route)
-        return "route only" if is_path_to_holder else summary.sentence
+        return summary.sentence if route else "no source"
     are_holders = set(summary.finders) <= hops_by_holder.keys()
-    # Requests that follow each other count as hops, so InTurn's can be more.
-    is_hop_right = kind is InTurn or hops_by_holder.get(named[1]) == int(named[2])
+    # Requests that follow each other count as hops, so InTurn's route can have fewer.
+    hops = len(route) if issubclass(kind, InTurn) else int(named[2])
+    is_hop_right = hops_by_holder.get(named[1]) == hops
     is_right = are_holders and is_hop_right and route[-1] == named[1]
     return "right" if is_right else summary.sentence
 

@@ -4,8 +4,9 @@ from collections import Counter
 
 import pytest
 
-from p2pkit import textbook
+from p2pkit import measure_cost, textbook
 from p2pkit.core import MsgpackCodec
+from tests.calls.asking import DECLARATIONS, Asking, Case, generated, judge_asking, run
 from tests.calls.searches import (
     KINDS,
     Answer,
@@ -17,6 +18,7 @@ from tests.calls.searches import (
     Flood,
     Gateway,
     Handing,
+    Hit,
     InTurn,
     Miss,
     Nearby,
@@ -28,6 +30,7 @@ from tests.calls.searches import (
     SlowHolder,
     TwoWalkers,
     Walk,
+    declaring,
     judge,
     judge_route,
     undeclared,
@@ -53,8 +56,47 @@ def test_no_route_is_wrong_if_a_search_declares_no_useful_messages(count):
 
     verdicts = Counter(judge(seed, kinds) for seed in range(count))
 
-    assert verdicts.keys() == {"no source", "route only"}
-    assert verdicts["route only"] >= 0.05 * count  # about a tenth, which ask in turn
+    assert verdicts.keys() <= {"right", "no source"}
+    assert verdicts["right"] >= 0.5 * count
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("count", [30, pytest.param(500, marks=pytest.mark.thorough)])
+def test_no_route_is_wrong_if_misses_are_declared_useful(count):
+    kinds = [declaring(kind, Answer) for kind in (*KINDS, Nearby)]
+
+    verdicts = Counter(judge(seed, kinds) for seed in range(count))
+
+    assert verdicts.keys() <= {"right", "no source"}
+    assert verdicts["right"] >= 0.5 * count
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("count", [80, pytest.param(2000, marks=pytest.mark.thorough)])
+def test_every_generated_way_to_ask_leads_to_the_holder(count):
+    cases = map(generated, range(count))
+
+    assert [case for case in cases if judge_asking(case) != "right"] == []
+
+
+@pytest.mark.parametrize("declared", DECLARATIONS)
+def test_only_the_request_that_found_the_value_is_green(declared):
+    summary, row, _ = run(Case("in_turn", "upper", declared, holder=5))
+
+    assert [(x.source, x.target) for x in summary.messages if x.leads] == [
+        ("n00", "n05")
+    ]
+    assert "from n05 (hop 5)" in summary.sentence
+    assert (row.result_hops, row.result_s) == (5, pytest.approx(0.1))
+
+
+@pytest.mark.parametrize(
+    ("way", "route"), [("by_referral", ["n01", "n02", "n03"]), ("by_index", ["n03"])]
+)
+def test_the_route_has_referrals_but_no_index(way, route):
+    summary, *_ = run(Case(way, holder=3, has_referrals=True))
+
+    assert [message.target for message in summary.messages if message.leads] == route
 
 
 COUNTS = [
@@ -81,6 +123,13 @@ def test_no_route_follows_a_hit_that_returns_by_another_way(count):
     verdicts = Counter(judge_route(seed, Detour) for seed in range(count))
 
     assert verdicts["wrong"] == 0
+
+
+@pytest.mark.parametrize("kind", [Detour, Notifying])
+def test_the_route_of_a_declared_hit_leaves_out_its_holders_neighbor(kind):
+    verdicts = {judge_route(seed, declaring(kind, Hit)) for seed in range(6)}
+
+    assert verdicts - {"none"} == {"right"}
 
 
 @pytest.mark.parametrize("count", [4, *COUNTS])
@@ -114,15 +163,15 @@ def test_no_route_ends_at_a_relay_that_answers_at_its_deadline(count):
 @pytest.mark.parametrize(
     ("kind", "topology", "route"),
     [
-        (AtOnce, FORK, []),
-        (InTurn, [(0, 1), (1, 3), (1, 4), (4, 2)], []),
-        (Nearby, [(0, 1), (0, 2), (0, 3), (0, 4)], []),
+        (AtOnce, FORK, ["n01", "n02"]),
+        (InTurn, [(0, 1), (1, 3), (1, 4), (4, 2)], ["n01", "n04", "n02"]),
+        (Nearby, [(0, 1), (0, 2), (0, 3), (0, 4)], ["n02"]),
         (Nearby, [(0, 2), (2, 1), (2, 3), (2, 4)], ["n02"]),
-        (NearbyInTurn, [(0, 1), (0, 2), (2, 3), (2, 4)], ["n01", "n02"]),
+        (NearbyInTurn, [(0, 1), (0, 2), (2, 3), (2, 4)], ["n02"]),
         (AtOnce, [(0, 1), (1, 2), (2, 3), (3, 4)], ["n01", "n02"]),
     ],
 )
-def test_an_undeclared_result_has_a_route_only_if_it_is_known(kind, topology, route):
+def test_an_undeclared_result_has_the_route_to_its_holder(kind, topology, route):
     with watched(undeclared(kind), 5, topology=topology) as cluster:
         cluster[2].share("n02")
         assert cluster[0].search()
@@ -143,6 +192,22 @@ def test_a_result_is_followed_unless_a_relay_combined_several(holders, route):
 
     assert summary.finders == route[-1:]
     assert [message.target for message in summary.messages if message.leads] == route
+
+
+def test_a_result_made_of_blocks_comes_with_the_last():
+    class Joining(Asking):
+        async def fetch(self):
+            return "".join([(await self._get(peer)).text for peer in self.contacts])
+
+    with watched(Joining, 4) as cluster:
+        for node in cluster:
+            node.set_up(f"block of {node.name}", None, node.address)
+        with measure_cost(cluster) as cost:
+            cluster[0].fetch()
+
+        assert final_report(cluster).summary.finders == ["n03", "n02", "n01"]
+    row = cost.calls().iloc[0]
+    assert (row.result_hops, row.result_s) == (3, pytest.approx(row.took_s))
 
 
 class Overriding(AtOnce):

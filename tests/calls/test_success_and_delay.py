@@ -175,6 +175,7 @@ DESIGNS = {
     "Chord": (textbook.Chord, {"stabilize_s": 1e4, "replicate_s": 1e4}),
     "own": (Collecting, LINKS),
     "own, undeclared": (FirstHit, LINKS),
+    "own, undeclared, collecting": (Undeclared, LINKS),
 }
 
 
@@ -200,14 +201,24 @@ def test_the_columns_equal_the_nodes_notes_on_sockets(design):
     compare(kind, settings | {"processes": 2}, seed=1, margin_s=0.02, callers=2)
 
 
-def test_the_first_of_gathered_hits_is_unknown_unless_the_class_names_them():
-    with Cluster(Undeclared, NODES, carrier="virtual", **LINKS) as cluster:
-        call = prepare(Undeclared, cluster.wait_ready())
-        with measure_cost(cluster) as cost:
-            assert call(cluster[0]) == [SONG, SONG]
+class Counting(Undeclared):
+    async def _result(self):
+        return len(await super()._result())
 
-    assert cost.calls().found.all()
-    assert cost.calls().result_s.isna().all()
+
+@pytest.mark.parametrize(
+    ("kind", "result", "is_known"),
+    [(Undeclared, [SONG, SONG], True), (Counting, 2, False)],
+)
+def test_undeclared_hits_are_known_only_by_the_returned_values(kind, result, is_known):
+    with Cluster(kind, NODES, carrier="virtual", **LINKS) as cluster:
+        call = prepare(kind, cluster.wait_ready())
+        with measure_cost(cluster) as cost:
+            assert call(cluster[0]) == result
+
+    row = cost.calls().iloc[0]
+    assert row.found
+    assert row[["result_s", "result_hops"]].notna().tolist() == [is_known] * 2
 
 
 @pytest.mark.parametrize(

@@ -204,8 +204,7 @@ def _legend(summary: CallSummary) -> Iterator[Swatch]:
                 "dash" if role == "lost" else "line", ROLE_COLORS[role], meaning
             )
     if any(message.leads for message in summary.forward):
-        meaning = "led to the result" if summary.finders else "its reply ended the call"
-        yield Swatch("line", ROLE_COLORS["result"], meaning)
+        yield Swatch("line", ROLE_COLORS["result"], "led to the result")
     if summary.finders:
         yield Swatch("ringed", ROLE_COLORS["result"], "gave the result")
 

@@ -27,7 +27,7 @@ export class Route {
     for (const name of Object.keys(this.fills)) if (!isKnown(name)) delete this.fills[name];
     this.arrows = arrows.map((arrow) => ({ ...arrow, leads: false, recedes: false }));
     this.ends = [caller];
-    this.legend = this.legend.filter(([, , text]) => !/result|ended the call/.test(text));
+    this.legend = this.legend.filter(([, , text]) => !/result/.test(text));
   }
 
   // A node's color, in a picture whose protocol colors no node.
