@@ -11,6 +11,7 @@ from p2pkit.textbook import Chord, Flooding, Kademlia, RandomWalk
 from p2pkit.view.render.operation.by_id import RING_CENTER
 from p2pkit.view.render.operation.figure import image
 from p2pkit.view.render.operation.sheet import HEIGHT, WIDTH
+from tests.calls.asking import Asking
 
 
 def start(protocol, nodes, **settings):
@@ -50,6 +51,30 @@ def test_a_flood_is_a_tree_with_a_mark_for_each_duplicate(nodes):
     assert all(places[name][1] > places[sender][1] for name, sender in senders.items())
     assert all(0 < x < WIDTH and 0 < y < HEIGHT for x, y in places.values())
     assert min(dist(a, b) for a, b in combinations(places.values(), 2)) > 5
+
+
+class Repeating(Asking):
+    async def ask_each(self, places):
+        for place in places:
+            await self._get(self.contacts[place])
+
+
+def test_requests_in_turn_fan_out_from_the_caller():
+    with start(Repeating, 4) as cluster:
+        svg, _ = draw(cluster, lambda: cluster[0].ask_each([0, 1, 2]))
+
+    places = dict(spots(svg))
+    asked = [places[name] for name in ("n01", "n02", "n03")]
+    assert all(b[0] > a[0] + 40 and b[1] > a[1] for a, b in combinations(asked, 2))
+
+
+def test_further_requests_to_the_same_nodes_add_no_numbered_row():
+    with start(Repeating, 4) as cluster:
+        svg, _ = draw(cluster, lambda: cluster[0].ask_each([0, 1, 0, 1, 0, 1]))
+
+    rows = [text for text in svg.itertext() if text.startswith(("hop", "later"))]
+    assert "in 2 hops" in svg.get("aria-label")
+    assert rows == ["hop 1", "hop 2", "later"]
 
 
 def test_the_few_nodes_that_a_flood_missed_are_named_in_large_type():

@@ -2,9 +2,10 @@
 
 from collections import Counter, defaultdict
 from collections.abc import Sequence
-from dataclasses import dataclass, field
-from itertools import accumulate, pairwise
+from dataclasses import dataclass, field, replace
+from itertools import accumulate, batched, pairwise
 from math import ceil, dist, inf, sqrt
+from typing import NamedTuple
 
 from p2pkit.calls.summary import CallMessage, CallSummary, HopSummary, is_passed_along
 from p2pkit.view.model.picture import ROLE_COLORS
@@ -188,12 +189,13 @@ def _grow_tree(sheet: Sheet) -> tuple[_Branch, int]:
     nodes: dict[str, _Branch] = {}
     piles: dict[tuple[str, int], _Branch] = {}
     depth = 1
+    later_row = _last_hop(sheet.summary) + 1
     for message in _in_tree(sheet.summary.forward):
         if message.source not in nodes:
             nodes[message.source] = _Branch(message.source)
             top.children.append(nodes[message.source])
         sender = nodes[message.source]
-        row = max(message.hop, sender.row + 1)
+        row = max(min(message.hop, later_row), sender.row + 1)
         depth = max(depth, row)
         if message.is_first:
             nodes[message.target] = _Branch(message.target, message, row=row)
@@ -206,6 +208,19 @@ def _grow_tree(sheet: Sheet) -> tuple[_Branch, int]:
     for branch in filter(sheet.is_prominent, nodes.values()):
         branch.half_width = max(0.6, len(nodes) / 50)
     return top, depth
+
+
+def _last_hop(summary: CallSummary) -> int:
+    """Return the last hop with a row of its own; later messages share one.
+
+    That is the sentence's count, unless a flood's last copies go one link further.
+    """
+    forward = summary.forward
+    links = {(sent.source, sent.target) for sent in forward}
+    is_flood = summary.shape == "spreads" and len(links) == len(forward)
+    if is_flood or summary.is_attack or summary.route == "copies":
+        return max(sent.hop for sent in forward)
+    return max(summary.hops, 1)
 
 
 def _in_tree(forward: Sequence[CallMessage]) -> list[CallMessage]:
@@ -225,9 +240,13 @@ def _pack(branch: _Branch) -> list[_Branch]:
     children = sorted(branch.children, key=lambda child: bool(child.copies))
     for child in children:
         subtree = _pack(child)
-        overlaps = (right_ends[part.row] + part.half_width - part.x for part in subtree)
+        # A link that skips rows, as with requests in turn, needs a column of its own.
+        skipped = range(branch.row + 1, child.row)
+        column = [replace(child, row=row) for row in skipped]
+        parts = [*subtree, *column]
+        overlaps = (right_ends[part.row] + part.half_width - part.x for part in parts)
         shift = max(-child.x, *overlaps)
-        for part in subtree:
+        for part in parts:
             part.x += shift
             right_ends[part.row] = max(right_ends[part.row], part.x + part.half_width)
         placed += subtree
@@ -246,6 +265,9 @@ def _draw_fork(sheet: Sheet, parent: _Branch, child: _Branch) -> None:
     assert child.message is not None
     width = 0.8 if child.copies else LINK_PX
     curve = _fork_curve(parent, child)
+    if child.row > parent.row + 1:  # it turns early, to pass the nodes in between
+        corner = child.x, parent.y
+        curve = curve[0], corner, corner, curve[3]
     sheet.link(child.message, (parent, child), curve, width, has_tip=False)
     if child.message.refusal and not child.copies:
         above = child.y - child.radius - 8
@@ -266,13 +288,27 @@ def _draw_pile(sheet: Sheet, pile: _Branch, width: float, height: float) -> None
         sheet.mark(message, symbol(x, y, 0.44 * gap, message.drawn_role))
 
 
-def _rows(by_hop: Sequence[HopSummary]) -> list[Sequence[HopSummary]]:
-    size = ceil(len(by_hop) / MAX_ROWS)
-    return [by_hop[start : start + size] for start in range(0, len(by_hop), size)]
+class _Row(NamedTuple):
+    """Hops that are counted together; `middle` is their place, in hops."""
+
+    title: str
+    middle: float
+    hops: Sequence[HopSummary]
 
 
-def _middle(row: Sequence[HopSummary]) -> float:
-    return (row[0].hop + row[-1].hop) / 2
+def _rows(sheet: Sheet) -> list[_Row]:
+    last = _last_hop(sheet.summary)
+    numbered = [hop for hop in sheet.summary.by_hop if hop.hop <= last]
+    size = ceil(len(numbered) / MAX_ROWS) or 1
+    rows = []
+    for hops in batched(numbered, size, strict=False):
+        title = f"{sheet.row_title} {hops[0].hop}"
+        if len(hops) > 1:
+            title = f"{sheet.row_title}s {hops[0].hop}-{hops[-1].hop}"
+        rows.append(_Row(title, (hops[0].hop + hops[-1].hop) / 2, hops))
+    if later := sheet.summary.by_hop[len(numbered) :]:
+        rows.append(_Row("later", last + 1, later))
+    return rows
 
 
 def _row_labels(sheet: Sheet, top: float, step: float) -> tuple[list[str], float]:
@@ -287,14 +323,12 @@ def _row_labels(sheet: Sheet, top: float, step: float) -> tuple[list[str], float
     )
     labels = []
     right = 0.0
-    for row in _rows(summary.by_hop):
-        title = f"{sheet.row_title} {row[0].hop}"
-        if len(row) > 1:
-            title = f"{sheet.row_title}s {row[0].hop}-{row[-1].hop}"
-        counts = _counts(row, pending)
+    rows = _rows(sheet)
+    for title, middle, hops in rows:
+        counts = _counts(hops, pending)
         x: float = MARGIN
-        y = top + _middle(row) * step
-        if len(summary.by_hop) <= MAX_TALL_ROWS:
+        y = top + middle * step
+        if len(rows) <= MAX_TALL_ROWS:
             labels.append(heading(x, y - 7, title))
             y += 7
         else:
@@ -320,18 +354,19 @@ def _counts(row: Sequence[HopSummary], pending: Counter[tuple[int, str]]) -> str
 
 def _draw_bars(sheet: Sheet) -> None:
     summary = sheet.summary
-    rows = _rows(summary.by_hop)
-    step = (BOTTOM - TOP) / (summary.by_hop[-1].hop + 0.5)
+    rows = _rows(sheet)
+    depth = min(summary.by_hop[-1].hop, _last_hop(summary) + 1)
+    step = (BOTTOM - TOP) / (depth + 0.5)
     labels, left = _row_labels(sheet, TOP, step)
     remark = "Too many messages to draw each: a bar shows those of a hop."
     sheet.ground += [*labels, note(sheet.width - MARGIN, 12, remark, anchor="end")]
-    longest = max(sum(hop.messages for hop in row) for row in rows)
-    height = min(26, 0.7 * step * len(rows[0]))
+    longest = max(sum(hop.messages for hop in row.hops) for row in rows)
+    height = min(26, 0.7 * step * len(rows[0].hops))
     forward = summary.forward
-    for row in rows:
-        sent = [copy for copy in forward if row[0].hop <= copy.hop <= row[-1].hop]
+    for _, middle, hops in rows:
+        sent = [copy for copy in forward if hops[0].hop <= copy.hop <= hops[-1].hop]
         x = left
-        y = TOP + _middle(row) * step - height / 2
+        y = TOP + middle * step - height / 2
         for role, color in ROLE_COLORS.items():
             if copies := [copy for copy in sent if copy.drawn_role == role]:
                 width = (sheet.width - MARGIN - left) * len(copies) / longest
