@@ -98,7 +98,6 @@ class Follower:
             operations.release(self.operation)
         built = SummaryBuilder(run, state, call_log)
         summary = built.summary
-        summary.knew = sorted(call_log.broadcasts.known_before)
         _name_cut_links(summary, run.frame_builder)
         gaps = call_log.gaps
         if "late" in gaps and alive and state.logged_until_s < state.deadline_s:

@@ -111,6 +111,7 @@ class SummaryBuilder:
             shape="other",
             messages=list(self.by_logged.values()),
             others=len(operation.alive) - (not call_log.is_attack),
+            knew=sorted(self._broadcasts.known_before),
             is_attack=call_log.is_attack,
             key=keys[-1] if keys else None,
         )
@@ -217,9 +218,9 @@ class SummaryBuilder:
     def _grow_tree(self) -> None:
         """Set each message's parent to the forward message that led to it."""
         arrived = (self.by_logged[message] for message in self._by_arrival)
-        mark_firsts(
-            (arrival for arrival in arrived if arrival.is_forward), self.summary.origin
-        )
+        knew = self._broadcasts.known_before
+        forward = (x for x in arrived if x.is_forward and x.target not in knew)
+        mark_firsts(forward, self.summary.origin)
         messages = self.summary.messages
         first_at: dict[str, CallMessage] = {}
         for message, call_message in self.by_logged.items():
@@ -264,6 +265,8 @@ class SummaryBuilder:
     def _is_wasted(self, message: LoggedMessage, call_message: CallMessage) -> bool:
         """Return whether a message is a duplicate, an unneeded request or its reply."""
         if self.is_copy(call_message):
+            if call_message.target in self._broadcasts.known_before:
+                return True
             informed = self._broadcasts.informed.get(call_message.target)
             # A copy in flight is a duplicate for certain if it was sent too late.
             has_arrived = message.arrived_s < inf
