@@ -279,7 +279,8 @@ class GradesFolder:
         dates = self.settings.due_dates(slug, entry.team or [student])
         dates += [parse_time(sighting.when) for sighting in upload.attempt.sightings]
         has_zone = {date.tzinfo is not None for date in dates if date}
-        if upload.doubt and upload.time and upload.time.latest >= upload.date > 0:
+        saved = {download.time_s for download in self.ledger.index.downloads.values()}
+        if upload.doubt and upload.time and upload.time.latest in saved:
             has_zone.add(True)  # the date of a download
         return structs.replace(
             entry, needs_zone=len(has_zone) > 1, is_wall_time=has_zone == {False}

@@ -102,11 +102,21 @@ class Term:
             ],
         )
 
-    def download(self, name: str, files: Mapping[str, str], day: int = 1) -> str:
-        """Write a zip that was saved five minutes into a day of December."""
+    def download(
+        self,
+        name: str,
+        files: Mapping[str, str],
+        day: int = 1,
+        uploaded: datetime | None = None,
+    ) -> str:
+        """Write a zip that was saved five minutes into a day of December.
+
+        Its files have the date of their upload, as on Moodle, or else of its packing.
+        """
+        date = (uploaded or datetime(2026, 12, day)).timetuple()[:6]
         with zipfile.ZipFile(self.folder / name, "w") as archive:
             for path, text in files.items():
-                archive.writestr(zipfile.ZipInfo(path, (2026, 12, day, 0, 0, 0)), text)
+                archive.writestr(zipfile.ZipInfo(path, date), text)
         saved_s = datetime(2026, 12, day, 0, 5).timestamp()
         os.utime(self.folder / name, (saved_s, saved_s))
         return name

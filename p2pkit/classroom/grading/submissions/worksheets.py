@@ -102,8 +102,8 @@ class _Version(NamedTuple):
         """Return whether another version shows that a time is not this one's."""
         if other.date > self.date:
             return other.is_dated and not time.is_before(other.uploaded.earliest)
-        is_replaced = other.date < self.date and other.attempt is not self.attempt
-        return is_replaced and not self.is_dated and time.at <= other.held_s
+        is_others = other.attempt is not self.attempt and time.at <= other.held_s
+        return is_others and not self.is_dated
 
 
 class Worksheets:
@@ -204,7 +204,9 @@ class Worksheets:
             yield upload._replace(time=Interval(*span), doubt=doubt, status=time.status)
         if not (own or rest):
             # Its date alone gives no penalty, since editing the file changes it.
-            span = times[-1].at if times else -inf, max(start, saved_s)
+            last = times[-1] if times else _Listed(-inf, "", 0)
+            upload = upload._replace(status=last.status)
+            span = last.at, max(start, saved_s)
             yield upload._replace(time=Interval(*span), doubt=self._why_open(attempt))
 
     def _why_open(self, attempt: Attempt) -> str:

@@ -84,7 +84,7 @@ def test_a_cause_of_the_whole_class_is_said_once(term: Term) -> None:
     term.grade("a.zip")
 
     (line,) = decisions(term)
-    assert line.startswith(f"{SLUG}, 3 students: the work")
+    assert line.startswith(f"{SLUG}, 3 students: the file is newer")
     assert "0 graded (0 unchanged), 3 withheld, 0 not graded" in term.printed
 
 

@@ -53,12 +53,12 @@ def term(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Term:
 
 def resubmit(term: Term, day: int = 2) -> str:
     term.worksheet("sheet.csv", 11, {"ada": ("", LATE), "ben": ("", ON_TIME)})
-    return term.download("new.zip", {ADA: notebook(100)}, day)
+    return term.download("new.zip", {ADA: notebook(100)}, day, LATE)
 
 
 @pytest.mark.parametrize("day", [1, 2])
 def test_an_old_download_does_not_replace_a_later_attempt(term: Term, day: int) -> None:
-    term.grade(term.download("old.zip", {ADA: notebook(10)}))
+    term.grade(term.download("old.zip", {ADA: notebook(10)}, uploaded=ON_TIME))
     term.grade(resubmit(term, day))
 
     for words in (["old.zip"], ["new.zip", "old.zip"]):
@@ -91,7 +91,7 @@ def test_files_without_an_order_share_no_time(term: Term) -> None:
     term.grade("a.zip", term.download("b.zip", {ADA: notebook(20)}), status=1)
     for one in ledger.Ledger(Path("grades")).attempts:
         term.write("course.toml", f'{SETTINGS}attempts.{one} = "counts"')
-        assert "its time in the worksheet did not" in term.grade()
+        assert "download the worksheet again" in term.grade()
         assert term.points() == {"ada": None}
 
 
@@ -190,7 +190,7 @@ def test_pairs_of_a_later_lab_do_not_change_an_earlier_one(term: Term) -> None:
 
 
 def test_an_override_holds_for_the_attempt_that_it_was_made_for(term: Term) -> None:
-    term.grade(term.download("old.zip", {ADA: notebook(10)}))
+    term.grade(term.download("old.zip", {ADA: notebook(10)}, uploaded=ON_TIME))
     term.write("hand.csv", f"student,lab,points\nada,{SLUG},60\n")
     term.grade("--overrides", "hand.csv")
     assert term.points() == {"ada": 60}
@@ -222,9 +222,7 @@ def test_overrides_are_read_from_every_sheet(term: Term) -> None:
 def test_a_time_zone_that_is_set_later_changes_no_grade(term: Term, zone: str) -> None:
     term.grade(
         resubmit(term),
-        term.download(
-            "b.zip", {f"{moodle_prefix('Ben Li', 12)}/{FILE}": notebook(100)}
-        ),
+        term.download("b.zip", {BEN: notebook(100)}, uploaded=ON_TIME),
     )
     term.write("course.toml", f'{SETTINGS}timezone = "{zone}"')
 
@@ -431,14 +429,14 @@ def test_a_known_file_is_newer_only_with_proof(term: Term, when, day, points) ->
     term.grade(term.download("new.zip", {ADA: notebook(90)}, 2))
     term.worksheet("sheet.csv", 11, {"ada": ("", when)})
 
-    term.grade(term.download("c.zip", {ADA: notebook(10)}, day), status=points is None)
+    term.grade(term.download("c.zip", {ADA: notebook(10)}, day))
 
     assert term.points() == {"ada": points}
 
 
 def test_a_stale_worksheet_is_reported(term: Term) -> None:
-    term.grade(term.download("old.zip", {ADA: notebook(10)}))
-    said = term.grade(term.download("new.zip", {ADA: notebook(100)}, 2), status=1)
+    term.grade(term.download("old.zip", {ADA: notebook(10)}, uploaded=ON_TIME))
+    said = term.grade(term.download("new.zip", {ADA: notebook(100)}, 2, LATE))
     assert "download the worksheet again" in said
     assert term.points() == {"ada": None}
 
@@ -536,7 +534,11 @@ def test_an_ignored_upload_stays_ignored_under_a_new_label(old, new) -> None:
 def test_an_override_that_is_added_again_binds_anew(term: Term) -> None:
     table = f"student,lab,adjust\nada,{SLUG},5\n"
     term.write("hand.csv", table)
-    term.grade(term.download("a.zip", {ADA: notebook(10)}), "--overrides", "hand.csv")
+    term.grade(
+        term.download("a.zip", {ADA: notebook(10)}, uploaded=ON_TIME),
+        "--overrides",
+        "hand.csv",
+    )
     term.write("hand.csv", "student,lab,adjust\n")
     term.grade(resubmit(term))
 
@@ -559,13 +561,13 @@ def sheet_of(term: Term, day: int | None) -> None:
 def test_every_stale_worksheet_is_reported(term: Term, rereads: bool) -> None:
     sheet_of(term, 3)
     term.grade(term.download("3.zip", {ADA: notebook(100)}, 3))
-    for day, points in (5, 100), (8, 80), (9, 70):
+    for day, points in (7, 90), (8, 80), (9, 70):
         name = term.download(f"{day}.zip", {ADA: notebook(100, day)}, day)
-        assert "download the worksheet again" in term.grade(name, status=1)
+        assert "download the worksheet again" in term.grade(name)
         assert term.points() == {"ada": None}
 
         sheet_of(term, day)
-        said = term.grade(*["3.zip", "5.zip", name] * rereads)
+        said = term.grade(*["3.zip", "7.zip", name] * rereads)
         assert "(attempts:" not in said
         assert term.points() == {"ada": points}
 
@@ -624,7 +626,7 @@ def test_a_final_grade_from_before_the_attempt_is_reported(term: Term) -> None:
 
 
 def test_a_replaced_override_is_not_offered_for_the_new_attempt(term: Term) -> None:
-    term.grade(term.download("old.zip", {ADA: notebook(10)}))
+    term.grade(term.download("old.zip", {ADA: notebook(10)}, uploaded=ON_TIME))
     table = f"student,lab,points,attempt\nada,{SLUG},60,\n"
     term.write("hand.csv", table)
     term.grade("--overrides", "hand.csv")
@@ -743,7 +745,11 @@ def test_a_stray_notebook_fixes_no_team(term: Term) -> None:
 def test_an_override_that_depends_on_earlier_runs_is_reported(term, runs_before):
     term.write("hand.csv", f"student,lab,points\nada,{SLUG},60\n")
     for run in range(2):
-        name = resubmit(term) if run else term.download("a.zip", {ADA: notebook(10)})
+        name = (
+            resubmit(term)
+            if run
+            else term.download("a.zip", {ADA: notebook(10)}, uploaded=ON_TIME)
+        )
         term.grade(name, *["--overrides", "hand.csv"] * (run >= runs_before))
 
     said = term.grade("--overrides", "hand.csv")

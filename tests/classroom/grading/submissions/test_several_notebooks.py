@@ -113,7 +113,7 @@ def test_chosen_notebook_keeps_the_time_of_its_submission(course: Term) -> None:
         course.worksheet("s.csv", 11, {"ada": ("", when)})
         spare = f"{MOODLE}{SLUG}_v{day}.ipynb"
         files = {MOODLE + FILE: notebook(20 + day), spare: notebook(80, day)}
-        course.grade(course.download(f"{day}.zip", files, day))
+        course.grade(course.download(f"{day}.zip", files, day, when))
     assert course.points() == {"ada": 12}
 
     for name, points in ("_v1.ipynb", 80), ("_v2.ipynb", 70):
