@@ -126,18 +126,12 @@ class Classroom:
     def overrides(self) -> Overrides:
         """Return the rows of the teacher's table of overrides."""
         from p2pkit.classroom.grading.overrides import overrides_in
-        from p2pkit.classroom.lab_files.rosters import anonymous_ids
+        from p2pkit.classroom.lab_files.rosters import revealed_ids
 
-        if self.settings.overrides is None:
-            return {}
-        revealed = {
-            alias: student
-            for sheet in filter(None, [self.roster, *self.sheets.values()])
-            for student, alias in anonymous_ids(sheet).items()
-            if alias != student
-        }
-        known = self.known_ids and [*self.known_ids, *revealed]
-        return overrides_in(self.settings.overrides, self.course, known, revealed)
+        if path := self.settings.overrides:
+            revealed = revealed_ids(self.sheets.values())
+            return overrides_in(path, self.course, self.known_ids, revealed)
+        return {}
 
     def collection(self) -> Collection:
         """Return the reader of this class's downloads."""

@@ -23,7 +23,7 @@ from p2pkit.classroom.grading.submissions.extensions import date_in
 from p2pkit.classroom.grading.submissions.ledger import Ledger
 from p2pkit.classroom.grading.submissions.register import full_name
 from p2pkit.classroom.lab_files import Course
-from p2pkit.classroom.lab_files.rosters import Roster, roster_in
+from p2pkit.classroom.lab_files.rosters import Roster, revealed_ids, roster_in
 from p2pkit.core import LabError
 
 NEW_OVERRIDES = "overrides.csv"
@@ -105,7 +105,21 @@ class CourseFiles:
         elif not path.exists():
             reason = f"the overrides {path} are missing: restore the file"
             raise LabError(reason)
-        return OverridesTable(path, self.course)
+        return OverridesTable(path, self.course, self._revealed)
+
+    @cached_property
+    def _revealed(self) -> dict[str, str]:
+        """The students whom anonymous ids stand for."""
+        roster = self.roster()
+        column = roster.headings[roster.column] if roster and roster.headings else ""
+        sheets = []
+        for path in filter(
+            None, (lab.gradebook for lab in self.settings.labs.values())
+        ):
+            # The grader reports a wrong gradebook; the form must open to correct it.
+            with suppress(LabError, OSError):
+                sheets.append(roster_in(path, column))
+        return revealed_ids(sheets)
 
     def _overrides_path(self) -> Path | None:
         return self.settings.overrides or self.remembered_path("overrides")

@@ -62,9 +62,12 @@ class Row(NamedTuple):
 class OverridesTable:
     """The overrides as they are on disk now; raises `LabError` if they are invalid."""
 
-    def __init__(self, path: Path, course: Course) -> None:
+    def __init__(
+        self, path: Path, course: Course, revealed: Mapping[str, str] | None = None
+    ) -> None:
         self.path = path
         self._course = course
+        self._revealed = revealed or {}
         is_workbook = path.exists() and path.read_bytes().startswith(WORKBOOK)
         self._file = None if is_workbook else TextFile(path)
         self._rows = self._read(path) if path.exists() else []
@@ -191,6 +194,7 @@ class OverridesTable:
                 named = zip(sheet.columns, sheet.rows[number - 1], strict=False)
                 has_notes = any(cell for name, cell in named if name == IGNORED)
                 student = cells["student"].casefold()
+                student = self._revealed.get(student, student).casefold()
                 rows.append(Row(number, student, slug, override, has_notes))
         return rows
 

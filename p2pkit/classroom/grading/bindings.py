@@ -11,6 +11,7 @@ from p2pkit.classroom.grading.overrides import EVERY_ATTEMPT, Override, Override
 from p2pkit.classroom.grading.submissions.attempts import Attempt
 from p2pkit.classroom.grading.submissions.choosing import Chooser, History
 from p2pkit.classroom.grading.submissions.spares import Substance, substance
+from p2pkit.classroom.lab_files.rosters import ANONYMOUS, revealed_ids
 from p2pkit.core import LabError
 
 Key = tuple[str, str]
@@ -34,6 +35,8 @@ class Bindings:
         self, rows: Overrides, chooser: Chooser, made_for: Mapping[str, tuple[str, ...]]
     ) -> None:
         self.chooser = chooser
+        revealed = revealed_ids(chooser.register.sheets.values())
+        made_for = {_renamed(key, revealed): files for key, files in made_for.items()}
         self.rows: dict[Key, list[Override]] = {}
         for (student, slug), of_grade in sorted(rows.items()):
             self.rows.setdefault((chooser.spelling(student), slug), []).extend(of_grade)
@@ -219,3 +222,11 @@ class Bindings:
 
     def _history(self, key: Key) -> History:
         return self.chooser.histories.get(key, NO_HISTORY)
+
+
+def _renamed(key: str, revealed: Mapping[str, str]) -> str:
+    """Return an `Override.key` with the student's id in place of her anonymous one."""
+    match = ANONYMOUS.match(key)
+    if match and match[0] in revealed:
+        return revealed[match[0]].casefold() + key[match.end() :]
+    return key

@@ -70,7 +70,6 @@ class Override(NamedTuple):
     late_days: int | None = None  # replaces the value from the platform's time
     comment: str = ""
     attempt: str = ""  # the id of the attempt that it was made for, if the row has one
-    alias: str = ""  # the anonymous id in the row, once Moodle has revealed the student
 
     @property
     def is_final(self) -> bool:
@@ -85,7 +84,7 @@ class Override(NamedTuple):
 
     def key(self, student: str, slug: str) -> str:
         """Identify the row by its values, so that a comment may be reworded."""
-        text = f"{(self.alias or student).casefold()} {slug} {self}"
+        text = f"{student.casefold()} {slug} {self}"
         return f"{text} {self.comment}" if text.endswith("a comment") else text
 
     def __str__(self) -> str:
@@ -126,19 +125,18 @@ def overrides_in(
     """Read a table with the headings in `COLUMNS`; student and lab are required.
 
     All sheets of a workbook are read. Raises `LabError`, naming the row, for anything
-    that it cannot apply for certain. `revealed` has the students by anonymous id.
+    that it cannot apply for certain. `revealed` is from `revealed_ids`.
     """
     slugs = course.slugs
     overrides: dict[tuple[str, str], list[Override]] = {}
     for sheet in sheets_in(path, slugs):
         for number, cells in rows_of(sheet, slugs):
             try:
-                student = _match_known(cells.get("student", ""), students, "student")
+                name = cells.get("student", "")
+                name = (revealed or {}).get(name.casefold(), name)
+                student = _match_known(name, students, "student")
                 slug = _match_known(cells.get("lab", ""), slugs, "lab")
                 row = override_of(cells, slug, course)
-                if revealed and student in revealed:
-                    row = row._replace(alias=student)
-                    student = revealed[student]
                 earlier = overrides.setdefault((student, slug), [])
                 _reject_clash(row, earlier)
                 earlier.append(row)

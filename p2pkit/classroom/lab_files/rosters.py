@@ -178,11 +178,21 @@ def anonymous_ids(sheet: Roster) -> dict[str, str]:
     }
 
 
+def revealed_ids(sheets: Iterable[Roster]) -> dict[str, str]:
+    """Return the students of worksheets with names, by anonymous id in lower case."""
+    return {
+        alias.casefold(): student
+        for sheet in sheets
+        if not sheet.is_anonymous
+        for student, alias in anonymous_ids(sheet).items()
+    }
+
+
 def _anonymous_worksheet(rows: Rows, column: str) -> Roster | None:
     """Return Moodle's worksheet if it has no ids, and a status in place of names."""
-    id_headings = ID_HEADINGS | MAIL_HEADINGS | {plain_word(column)} - {""}
+    id_headings = ID_HEADINGS | MAIL_HEADINGS | {plain_word(column)}
     for index, headings in enumerate(rows[:MAX_TITLE_ROWS]):
-        words = [plain_word(heading) for heading in headings[1:]]
+        words = [plain_word(heading) for heading in headings[1:] if heading]
         if words[:1] != ["status"] or id_headings.intersection(words):
             continue
         students = {

@@ -49,6 +49,30 @@ def test_points_and_a_comment_reach_the_student_after_grading(term):
     assert teacher["Points"].value == "7.5"
 
 
+@pytest.mark.slow
+def test_points_for_an_anonymous_answer_stay_when_names_are_revealed(term):
+    def grade(people, person, label):
+        headings = f"Identifier,{people}Status,Maximum grade,Last modified (submission)"
+        row = f'Participant 7,{person}Submitted,110,"5 November 2026, 10:00 AM"'
+        term.write("sheet.csv", f"{headings}\n{row}\n")
+        name = f"{label}_7_assignsubmission_file/{SLUG}.ipynb"
+        term.grade(term.download(f"{label}.zip", {name: answered("Loss.", 50)}))
+
+    settings = f'roster = "r.csv"\nout = "new"\nlabs.{SLUG}.gradebook = "sheet.csv"\n'
+    term.write("course.toml", settings)
+    grade("", "", "Participant")
+    Teacher().enter(Student="Participant 7", Points="7")
+    grade("Full name,id,", "Cy N,cy,", "Cy N")
+    assert term.rows("grades.csv", "new")[0]["points"] == "57"
+
+    teacher = Teacher()
+    teacher.enter(Student="cy")
+    assert teacher["Points"].value == "7"
+    teacher.enter(Points="8")
+    term.grade()
+    assert term.rows("grades.csv", "new")[0]["points"] == "58"
+
+
 def test_a_students_text_is_escaped(term):
     page = Teacher().html()
 
