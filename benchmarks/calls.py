@@ -1,7 +1,8 @@
 """What `measure_cost` and its table add to many calls, and how that grows.
 
 Run as ``python -m benchmarks.calls``. It times gets among 32 Kademlia nodes with and
-without a measured block, in alternating runs, on both backends.
+without a measured block, in alternating runs, on both backends. Then it times the
+table of load for a few calls and for many.
 """
 
 import contextlib
@@ -14,6 +15,7 @@ from p2pkit import Cluster, measure_cost
 from p2pkit.protocols import Kademlia
 
 NODES = 32
+FEW_CALLS = 10
 CALLS = 1_000
 MANY_CALLS = 10_000
 RUNS = 3
@@ -38,6 +40,19 @@ def time_measured_gets(cluster: Cluster, keys: list[int], calls: int) -> float:
     return time.perf_counter() - began_s
 
 
+def time_load(cluster: Cluster, keys: list[int], calls: int) -> dict[str, float]:
+    """Return the milliseconds that `per_node` takes, and their share of its block's."""
+    began_s = time.perf_counter()
+    with contextlib.redirect_stdout(io.StringIO()), measure_cost(cluster) as cost:
+        time_gets(cluster, keys, calls)
+    measured_s = time.perf_counter()
+    load = cost.per_node()
+    took_s = time.perf_counter() - measured_s
+    assert load.sent_bytes.sum() == cost.calls().sent_bytes.sum()
+    share = took_s / (measured_s - began_s)
+    return {"calls": calls, "ms": round(1000 * took_s, 1), "share": round(share, 3)}
+
+
 def measure(carrier: str) -> None:
     """Print the slowdown of a backend, and its growth with ten times the calls."""
     options = {"k": 3, "seed": 7, "carrier": carrier, "progress": "none"}
@@ -50,6 +65,9 @@ def measure(carrier: str) -> None:
             for _ in range(RUNS)
         ]
         many_s = time_measured_gets(cluster, keys, MANY_CALLS)
+        for calls in FEW_CALLS, CALLS:
+            timed = time_load(cluster, keys, calls)
+            line({"benchmark": "per_node", "carrier": carrier, **timed})
     slowdown = statistics.median(measured / plain for plain, measured in runs)
     measured_s = statistics.median(measured for _, measured in runs)
     growth = (many_s / MANY_CALLS) / (measured_s / CALLS)
