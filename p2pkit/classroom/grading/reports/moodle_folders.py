@@ -98,6 +98,13 @@ def feedback_folders(grades: Sequence[Grade], register: Register) -> Folders:
     ]
     if any(register.members(grade.entry.label, slug) for grade in uploads):
         return _group_folders(uploads, register)
+    folders = _student_folders(uploads, sheet)
+    graded = (grade.result.student for grade in grades)
+    return {folders[student]: [student] for student in graded if folders.get(student)}
+
+
+def _student_folders(uploads: Sequence[Grade], sheet: Roster) -> dict[str, str]:
+    """Return each student's folder, from her upload or else the lab's own worksheet."""
     own = {
         grade.result.student: grade.entry.label
         for grade in uploads
@@ -113,8 +120,7 @@ def feedback_folders(grades: Sequence[Grade], register: Register) -> Folders:
         label = own.get(student.id)
         if not label or label.number != participant_in(sheet, student):
             folders[student.id] = _participant_folder(sheet, student)
-    graded = (grade.result.student for grade in grades)
-    return {folders[student]: [student] for student in graded if folders.get(student)}
+    return folders
 
 
 def _group_folders(uploads: Sequence[Grade], register: Register) -> Folders:

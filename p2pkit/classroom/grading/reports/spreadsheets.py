@@ -96,10 +96,7 @@ def term_table(
     unread = folder.chooser.unread()
     last_date_s = folder.chooser.last_date()
     aliases = folder.aliases()
-    anonymous = {
-        grade.entry.key for grade in grades if ANONYMOUS.fullmatch(grade.result.student)
-    }
-    anonymous_labs = {slug for _, slug in anonymous}
+    anonymous, anonymous_labs = _anonymous(grades)
 
     def why_open(student: str, slug: str) -> str:
         """Return why a missing submission cannot count as 0 yet; empty if it can."""
@@ -125,8 +122,7 @@ def term_table(
     weights = {slug: settings.lab(slug).weight for slug in slugs}
     names = {student.id: full_name(roster, student) for student in roster.students}
     table = [["student", "name", *slugs, "total", "notes"]]
-    named = results.keys() - {student for student, _ in anonymous}
-    for student in sorted({*names, *named}):
+    for student in sorted(names.keys() | (results.keys() - anonymous)):
         waived = [slug for slug in slugs if (student, slug) in excused]
         own = {
             slug: result
@@ -147,6 +143,13 @@ def term_table(
         )
         table.append([student, names.get(student, ""), *points, total, notes])
     return table
+
+
+def _anonymous(grades: Sequence[Grade]) -> tuple[set[str], set[str]]:
+    """Return the anonymous ids among some grades, and their labs."""
+    keys = [grade.entry.key for grade in grades]
+    keys = [(student, slug) for student, slug in keys if ANONYMOUS.fullmatch(student)]
+    return {student for student, _ in keys}, {slug for _, slug in keys}
 
 
 def _term_total(
