@@ -129,7 +129,7 @@ def test_joined_tables_need_their_label_named(habit, ignore_index, labels, calls
     table = HABITS[habit](pd.concat(parts, ignore_index=ignore_index))
     if habit == "sorted by size":  # only the record of `sweep` shows this join
         table.attrs = {
-            "measurements": ["node", "messages", "ok"],
+            "columns": ["seed", "node", "messages", "ok"],
             "rows_per_run": calls,
         }
 
@@ -171,14 +171,39 @@ def test_each_label_of_joined_sweeps_must_be_named(ignore_index):
     assert list(intervals(table, by=["design", "k"]).ms) == [11, 19, 13, 21] * 2
 
 
-def test_an_omitted_label_is_noticed_in_sorted_runs_of_one_row():
+def test_an_omitted_label_is_noticed_in_runs_of_one_row():
     cells = make_cells({"nodes": [8]}, 3)
     part = tabulate(cells, {seed: [{"ms": seed}] for seed in range(3)})
     table = pd.concat(
         part.assign(design=name, k=k) for name, k in product("ab", (3, 5))
     )
 
-    assert advised_by(table.sort_values("seed"), by="design") == ["design", "k"]
+    assert advised_by(table, by="design") == ["design", "k"]
+
+
+def test_a_complete_by_is_not_refused_for_exploded_and_numbered_lists():
+    cells = make_cells({"nodes": [8]}, 3)
+    parts = [
+        tabulate(
+            cells, {seed: [{"ms": [k + seed, k + 5]}] for seed in range(3)}
+        ).assign(k=k)
+        for k in (0, 100)
+    ]
+    table = pd.concat(parts, ignore_index=True).explode("ms")
+    table["attempt"] = table.groupby(level=0).cumcount()
+
+    assert list(intervals(table, by="k").ms) == [3, 103]
+
+
+def test_a_table_that_version_2_2_stored_keeps_its_record():
+    first, second = tabulated(0), tabulated(100)
+    record = {"columns": ["nodes", "seed", "op", "key", "ms"], "rows_per_run": 4}
+    first.attrs = second.attrs = record
+    joined = pd.concat([first.assign(k=0), second.assign(k=100)])
+
+    assert list(intervals(first.sort_values(["op", "nodes"])).ms) == [8, 16]
+    assert list(intervals(first.set_index("op")).ms) == [8, 16]
+    assert advised_by(joined.sort_values(["nodes", "seed"])) == "k"
 
 
 @pytest.mark.parametrize("labels", ["ab", (0, 1), (False, True)])
