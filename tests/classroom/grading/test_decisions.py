@@ -1,5 +1,6 @@
 """The report asks only what changes a grade, and the step that it gives settles it."""
 
+import json
 from datetime import timedelta
 
 import pytest
@@ -266,6 +267,23 @@ def test_a_file_that_may_hold_the_work_withholds_the_zero(course, lab, work):
     assert f"{work}: the upload is no notebook" in line
     assert course.points() == {"ada": None}
     assert override(course, points=30) == []
+
+
+@pytest.mark.parametrize("platform", ["moodle", "blackboard"])
+def test_a_picture_in_a_ledger_of_2_2_may_stand_for_a_report(course, lab):
+    lab.submit("ada", {FILE: handout(), "z.png": "x"})
+    lab.grade()
+    for path in course.folder.glob("grades/ledger/attempts/*.json"):
+        attempt = json.loads(path.read_text("utf-8"))
+        for sighting in attempt["sightings"]:
+            del sighting["is_picture"]
+        path.write_text(json.dumps(attempt), "utf-8")
+
+    course.grade(status=None)
+    assert course.points() == {"ada": None}
+
+    course.grade(lab.zip, status=None)
+    assert course.points() == {"ada": 0}
 
 
 @every_platform

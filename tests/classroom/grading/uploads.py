@@ -1,6 +1,7 @@
 """Settings and downloads for the first lab of a `Term`."""
 
 import json
+from datetime import datetime
 from pathlib import Path
 
 from tests.classroom.grading.terms import LABS, Term, notebook
@@ -13,8 +14,9 @@ HANDOUTS = Path(__file__).parents[3] / "labs"
 ID_COLUMNS = {"moodle": "ID number", "canvas": "SIS Login ID", "blackboard": "Username"}
 
 
-def upload(term: Term, name: str, points: int) -> str:
-    return term.download(f"{points}.zip", {f"{name}{SLUG}.ipynb": notebook(points)})
+def upload(term: Term, name: str, points: int, at: datetime | None = None) -> str:
+    files = {f"{name}{SLUG}.ipynb": notebook(points)}
+    return term.download(f"{points}.zip", files, uploaded=at)
 
 
 def blackboard(title: str = "Lab 1", day: int = 5) -> str:

@@ -1,4 +1,4 @@
-"""Whether Moodle's deadline, as its worksheet shows it, differs from a lab's `due`."""
+"""What Moodle's worksheet shows of a deadline: when it is, and whether it is past."""
 
 from collections.abc import Iterator
 from math import inf
@@ -34,12 +34,31 @@ def deadline_remarks(sheet: Roster, slug: str, settings: Settings) -> Iterator[s
         yield DIFFERS.format(slug, narrowest.text(settings, WITHOUT_ZONE), due)
 
 
+def overdue_until(sheet: Roster, slug: str, settings: Settings) -> float:
+    """Return a Unix time that is past, if a worksheet lists overdue work; else 0."""
+    due = settings.lab(slug).due
+    cells = (sheet.cell(student, statuses.STATUS) for student in sheet.students)
+    spans = [
+        statuses.minutes_late(overdue[2])
+        for cell in cells
+        if (overdue := statuses.OVERDUE.search(cell))
+    ]
+    minutes = [span[0] for span in spans if span]
+    if not (due and minutes):
+        return 0.0
+    return settings.local(due).timestamp() + 60 * min(minutes)
+
+
 def _spans(sheet: Roster, settings: Settings) -> Iterator[Interval]:
     """Yield the deadlines that fit each status; a deadline has no seconds."""
     for student in sheet.students:
         status = sheet.cell(student, statuses.STATUS)
         listed_s = unix_time(sheet.cell(student, statuses.SUBMITTED), settings)
         if not listed_s or statuses.DATE.search(status):
+            continue
+        if statuses.OVERDUE.search(
+            status
+        ):  # it counts to the download, not to her time
             continue
         if late := statuses.minutes_late(status):
             least, most = late

@@ -9,6 +9,7 @@ from xml.etree import ElementTree
 
 from p2pkit.classroom.grading.folder import GradesFolder
 from p2pkit.classroom.grading.gradebook import Grade
+from p2pkit.classroom.grading.reports.deadlines import overdue_until
 from p2pkit.classroom.grading.results import CheckResult, Result
 from p2pkit.classroom.grading.submissions.register import full_name
 from p2pkit.classroom.lab_files.rosters import (
@@ -95,6 +96,8 @@ def term_table(
     unassigned = folder.chooser.open_labs
     unread = folder.chooser.unread()
     last_date_s = folder.chooser.last_date()
+    for slug, sheet in folder.sheets.items():
+        last_date_s = max(last_date_s, overdue_until(sheet, slug, settings))
     aliases = folder.aliases()
     anonymous, anonymous_labs = _anonymous(grades)
 

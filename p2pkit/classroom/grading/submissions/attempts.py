@@ -41,6 +41,7 @@ class Sighting(msgspec.Struct, frozen=True, order=True):
     beside: str = ""
     is_unread: bool = False  # whether it is no notebook, such as a PDF file
     status: str = ""  # in the worksheet that gave `when`
+    is_picture: bool = False  # and came with no report; release 2.2 did not check that
 
 
 class Attempt(msgspec.Struct, frozen=True):

@@ -88,14 +88,6 @@ class _Candidate(NamedTuple):
     is_unread: bool = False
 
 
-class _Notebook(NamedTuple):
-    """A candidate, and what its file holds."""
-
-    candidate: _Candidate
-    content: str  # see `Attempt`
-    is_untouched: bool
-
-
 def found(
     paths: Sequence[Path],
     slugs: Sequence[str],
@@ -211,7 +203,7 @@ class Collection:
             # Without a roster, "ada/mine" and "ben/mine" both give the id "mine".
             if len(places[best.download, best.slug, best.label.text.casefold()]) > 1:
                 problem = f"several different submitters match {best.label.text}"
-            attempts = self._attempts_in([*map(_read, files)], problem)
+            attempts = self._attempts_in(files, problem)
             self._remark_on_others(files, attempts)
             if best.label.platform:
                 downloads[best.folder] += attempts.values()
@@ -244,27 +236,26 @@ class Collection:
                 self.unplaced.append(file.file)
 
     def _attempts_in(
-        self, notebooks: list[_Notebook], problem: str
+        self, files: list[_Candidate], problem: str
     ) -> dict[Path, Attempt]:
-        """Return a submission's attempts by file; `notebooks` begins with the best."""
-        first = notebooks[0]
-        slug = first.candidate.slug
+        """Return a submission's attempts by file; `files` begins with the best."""
+        slug = files[0].slug
         students: tuple[str, ...] = ()
         try:
             # With a roster, `Owners` decides: it sees the labels of the whole lab.
             if not (problem or self.register.roster):
-                students = tuple(self.register.students(first.candidate.label, slug))
+                students = tuple(self.register.students(files[0].label, slug))
         except Unassigned as error:
             problem = str(error)
         attempts: dict[Path, Attempt] = {}
-        known = set()
-        for place, notebook in enumerate(notebooks):
-            candidate = notebook.candidate
+        hashes: list[str] = []
+        for place, candidate in enumerate(files):
+            sha, is_blank = _read(candidate)
             has_work = not all(attempt.is_untouched for attempt in attempts.values())
             is_attachment = has_work and candidate.file.suffix.lower() not in ARCHIVES
-            if notebook.content in known or (is_attachment and not notebook.content):
+            if sha in hashes or (is_attachment and not sha):
                 continue
-            known.add(notebook.content)
+            hashes.append(sha)
             sighting = Sighting(
                 candidate.file.lstat().st_mtime,
                 candidate.label.when,
@@ -273,16 +264,17 @@ class Collection:
                 is_zipped=self._files.is_unpacked(candidate.file),
                 dated=candidate.dated,
                 place=place,
-                beside=first.content if place else "",
+                beside=hashes[0] if place else "",
                 is_unread=candidate.is_unread,
+                is_picture=Substance.by_ending(candidate.file) == Substance.PICTURE,
             )
             attempts[candidate.file] = Attempt(
                 slug,
-                notebook.content,
+                sha,
                 (_encodable(sighting),),
                 students,
                 problem=problem,
-                is_untouched=notebook.is_untouched,
+                is_untouched=is_blank,
             )
         return attempts
 
@@ -542,14 +534,15 @@ def _precedence(candidate: _Candidate) -> tuple[object, ...]:
     return not candidate.is_unread, Substance.by_ending(candidate.file), candidate.rank
 
 
-def _read(candidate: _Candidate) -> _Notebook:
+def _read(candidate: _Candidate) -> tuple[str, bool]:
+    """Return a notebook's hash, if it has one, and whether it is the handout."""
     if candidate.is_unread:
-        return _Notebook(candidate, "", False)
+        return "", False
     try:
         data = content(candidate.file)
     except Unreadable:
-        return _Notebook(candidate, "", False)  # grading it reports why
-    return _Notebook(candidate, digest(data), is_untouched(data))
+        return "", False  # grading it reports why
+    return digest(data), is_untouched(data)
 
 
 def _plain_label(path: Path) -> Label:

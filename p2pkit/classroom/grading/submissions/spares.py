@@ -51,8 +51,10 @@ class Substance(IntEnum):
 
 def substance(attempt: Attempt) -> Substance:
     """Return what an attempt's file holds, as far as that is known."""
+    if any(sighting.is_picture for sighting in attempt.sightings):
+        return Substance.PICTURE
     if attempt.is_unread:
-        return Substance.by_ending(attempt.path)
+        return max(Substance.by_ending(attempt.path), Substance.REPORT)
     return Substance.HANDOUT if attempt.is_untouched else Substance.WORK
 
 
@@ -102,7 +104,7 @@ def split_spares(
     for files in _by_submission(attempts):
         best = max(map(rank, files))
         for attempt, sighting in (file for file in files if rank(file) == best):
-            kept[attempt.id] |= _with_listed_times(attempt, sighting, files)
+            kept[attempt.id].add(sighting)
             beaten[attempt.id] |= {
                 PurePath(seen.path).name
                 for other, seen in files
@@ -139,16 +141,3 @@ def _by_submission(attempts: Sequence[Attempt]) -> list[list[_File]]:
             key = attempt.lab, submitter, label.when, sighting.download, first
             submissions[key].append((attempt, sighting))
     return list(submissions.values())
-
-
-def _with_listed_times(
-    attempt: Attempt, sighting: Sighting, files: list[_File]
-) -> set[Sighting]:
-    """Add the worksheets' times that were stored with a submission's other files."""
-    return {sighting} | {
-        structs.replace(
-            sighting, when=seen.when, worksheet_s=seen.worksheet_s, status=seen.status
-        )
-        for other, seen in files
-        if other.id != attempt.id and seen.worksheet_s
-    }

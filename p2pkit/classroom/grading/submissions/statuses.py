@@ -24,6 +24,9 @@ DRAFT = re.compile(r"(^| - )(Draft|Entwurf)")
 UNKNOWN_STATUS = re.compile(r"(?!.*(Submitted|Zur Bewertung|Abgegeben)).*")
 """A status that does not say, in words that we read, that the work was submitted."""
 
+OVERDUE = re.compile(r"(overdue by|überschritten seit): (.*?)( - |$)")
+"""How long after Moodle's deadline the worksheet was made, for missing work."""
+
 SECONDS_LATE = re.compile(r" - (?:\d+ \S+ )?(\d+) (?:sec|Sek)")
 """The seconds that the listed time lacks, since Moodle's due dates have none."""
 

@@ -58,7 +58,6 @@ class Upload(NamedTuple):
     is_late: bool = False  # Canvas's mark
     date: float = 0.0  # of its first copy, or in Moodle's zip; 0 if it is unknown
     doubt: str = ""  # why the time is not exact, and what to do
-    is_ordered: bool = False  # whether that date orders its submitter's uploads
     status: str = ""  # in Moodle's worksheet
 
     def precedes(self, other: Upload) -> bool:
@@ -69,9 +68,9 @@ class Upload(NamedTuple):
             return True
         if other.time.latest < self.time.earliest:
             return False
-        is_same_submitter = self.attempt.label.text == other.attempt.label.text
-        is_comparable = is_same_submitter and self.is_ordered and other.is_ordered
-        return is_comparable and self.date < other.date
+        label = self.attempt.label  # only Moodle dates a file by its upload
+        is_dated = label.platform == "moodle" and label.text == other.attempt.label.text
+        return is_dated and 0 < self.date < other.date
 
 
 def named_uploads(attempt: Attempt, settings: Settings) -> Iterator[Upload]:

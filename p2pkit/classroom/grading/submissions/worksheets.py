@@ -6,9 +6,10 @@ between the file's date and the newest date in the zip, since the zip was made a
 that. An earlier time is from an old worksheet. A later one may be that of a file which
 the zip lacks, so it gives only an interval. The ledger keeps every listed time.
 
-The date at which the teacher saved a zip is only an upper limit for what is in it. A
-zip that was packed again has lost its dates; then only the date of the worksheet's file
-can show that the worksheet is not the older one.
+The date at which the teacher saved a zip gives no penalty. It only shows that a later
+action is not in it, and that work without a listed time was punctual. If a class's
+files share one date, unpacking has replaced Moodle's; then only the date of the
+worksheet's file can show that the worksheet is not the older one.
 """
 
 from collections import defaultdict
@@ -35,9 +36,6 @@ from p2pkit.classroom.grading.submissions.times import (
 
 PACKING_S = 10
 """How far apart the dates are in a zip that has the date of its packing."""
-
-TRANSFER_S = 600
-"""How long after its packing such a zip may have been saved."""
 
 NO_WORKSHEET = (
     "no worksheet has the submission time; set the lab's gradebook to a new worksheet"
@@ -119,12 +117,21 @@ class Worksheets:
         self.downloads = downloads
         self.register = register
         self.settings = settings
+        self._outdated = {  # the downloads with a file that today's worksheet lacks
+            seen.download
+            for attempt in _from_moodle(attempts)
+            if attempt.id not in settings.attempts and self._listed_today(attempt) == ""
+            for seen in attempt.sightings
+            if not (seen.place or seen.is_unread)
+        }
         files = defaultdict(list)  # by download
         labs = defaultdict(list)
+        self._sightings = defaultdict(list)  # by lab and submitter, with her spares
         for attempt in _from_moodle(attempts):
             for seen in self.paired(attempt).sightings:
                 files[seen.download].append(seen)
                 labs[attempt.lab].append(seen)
+                self._sightings[attempt.lab, attempt.label.text].append(seen)
         ids = files.keys() & downloads.keys()
         self._packed = {id_: self._packed_s(downloads[id_], files[id_]) for id_ in ids}
         self._newest = {id_: max(seen.dated for seen in files[id_]) for id_ in ids}
@@ -141,7 +148,8 @@ class Worksheets:
         if not (when and path and parse_time(when)):
             return attempt
         status = self.register.status_of(attempt.label, attempt.students, attempt.lab)
-        saved_s = path.stat().st_mtime
+        is_old = any(seen.download in self._outdated for seen in attempt.sightings)
+        saved_s = NO_DATE_S if is_old else path.stat().st_mtime
         added = {
             structs.replace(seen, when=when, worksheet_s=saved_s, status=status)
             for seen in attempt.sightings
@@ -153,7 +161,7 @@ class Worksheets:
     def uploads(self, attempts: list[Attempt]) -> list[Upload]:
         """Return the uploads of one submitter's paired attempts, oldest first."""
         versions = self._versions(attempts)
-        times = self._listed(attempts)
+        times = self._listed(attempts[0])
         uploads = {}
         for version in versions:
             possible = [
@@ -168,13 +176,11 @@ class Worksheets:
     def remark(self, counts: Attempt, uploads: Sequence[Upload]) -> str:
         """Return a remark if today's worksheet shows a change since the downloads."""
         text = self._listed_today(counts)
-        path = self._path(counts.lab)
         versions = self._versions(_from_moodle(upload.attempt for upload in uploads))
-        if text is None or not (path and versions):
+        if text is None or not versions:
             return ""
         if not text:
-            first_s = min(min(version.date, version.saved_s) for version in versions)
-            return NOT_LISTED if path.stat().st_mtime >= first_s else ""
+            return NOT_LISTED
         saved_s = max(version.saved_s for version in versions)
         return LATER_UPLOAD if unix_time(text, self.settings) > saved_s else ""
 
@@ -189,7 +195,7 @@ class Worksheets:
     def _uploads_of(self, version: _Version, times: list[_Listed]) -> Iterator[Upload]:
         """Yield an upload for each time that may be a version's, or one without."""
         attempt, date, (start, latest), held_s, saved_s = version
-        upload = Upload(attempt, None, date=date, is_ordered=date > 0)
+        upload = Upload(attempt, None, date=date)
         own = [time for time in times if version.has(time)]
         for time in own:
             start = max(time.at, start)  # the file's date has the seconds
@@ -199,7 +205,7 @@ class Worksheets:
         question = self._clocks[attempt.lab].question if version.is_dated else ""
         rest = [time for time in times if time not in own and not time.is_before(start)]
         for time in rest:
-            span = start, max(start, min(saved_s, max(time.at, latest)))
+            span = start, max(time.at, latest)
             doubt = question or (OLD_WORKSHEET if time.at <= held_s else LATER_ACTION)
             yield upload._replace(time=Interval(*span), doubt=doubt, status=time.status)
         if not (own or rest):
@@ -217,12 +223,11 @@ class Worksheets:
         steps = {None: NO_WORKSHEET, "": NOT_LISTED}
         return steps.get(self._listed_today(attempt), OLD_WORKSHEET)
 
-    def _listed(self, attempts: list[Attempt]) -> list[_Listed]:
+    def _listed(self, attempt: Attempt) -> list[_Listed]:
         """Return a submitter's times in all worksheets so far, oldest first."""
         times = {
             _Listed(at, seen.status, seen.worksheet_s or inf)
-            for attempt in attempts
-            for seen in attempt.sightings
+            for seen in self._sightings[attempt.lab, attempt.label.text]
             if (at := unix_time(seen.when, self.settings))
             and not REOPENED.match(seen.status)
         }
@@ -268,8 +273,7 @@ class Worksheets:
         if min(dates) <= NO_DATE_S or (download.is_stated and newest > download.time_s):
             return download.time_s
         is_class = len({seen.label.text for seen in files}) > 1
-        is_fresh = abs(download.time_s - newest) <= TRANSFER_S
-        if newest - min(dates) > PACKING_S or not (is_class or is_fresh):
+        if newest - min(dates) > PACKING_S or not is_class:
             return 0.0
         return download.time_s if download.is_stated else min(newest, download.time_s)
 

@@ -1,5 +1,7 @@
 """An extension that was granted in Moodle counts, or its grade is withheld."""
 
+from datetime import datetime
+
 import pytest
 
 from tests.classroom.grading.platforms import moodle_prefix
@@ -40,7 +42,7 @@ def worksheet(term, status, due=USUAL, first=11, ben="No submission"):
 
 def grade(term):
     files = {f"{moodle_prefix('Ada Li', 11)}/{SLUG}.ipynb": notebook(100)}
-    return term.grade(term.download("all.zip", files, 9))
+    return term.grade(term.download("all.zip", files, 9, datetime(2026, 12, 7, 12)))
 
 
 @pytest.mark.parametrize(

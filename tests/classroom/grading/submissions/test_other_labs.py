@@ -146,7 +146,8 @@ def test_a_group_gets_no_time_from_the_roster(term, day, other_day, points) -> N
     worksheet("r.csv", 11, other_day)  # the group's id is also Ada's number
     term.write("course.toml", SETTINGS + DUE)
     files = {f"red_11_assignsubmission_file/{SLUG}.ipynb": notebook(90)}
-    said = term.grade(term.download("a.zip", files))
+    uploaded = datetime(2026, 11, day, 12)
+    said = term.grade(term.download("a.zip", files, uploaded=uploaded))
     assert "set the lab's gradebook to a new worksheet;" in said
     assert "the teams are the roster's groups" in said
     assert term.points() == {"ada": None, "ben": None}
@@ -247,8 +248,9 @@ def test_a_late_time_after_the_files_date_is_withheld(term: Term) -> None:
     name = term.rows("a.csv", ".")[0]["Full name"]
     files = {f"{name}_100_assignsubmission_file/{SLUG}.ipynb": notebook(90)}
 
-    assert "has a later submission" in term.grade(term.download("a.zip", files))
-    assert "submitted no later than" in term.grade("--explain", "ada")
+    name = term.download("a.zip", files, uploaded=datetime(2026, 11, 30, 12))
+    assert "has a later submission" in term.grade(name)
+    assert "submitted between" in term.grade("--explain", "ada")
     assert term.points() == {"ada": None}
 
 

@@ -45,12 +45,13 @@ def worksheet(term, day, first=0, **listed):
     os.utime("sheet.csv", (saved.timestamp(),) * 2)
 
 
-def download(term, day, **points):
+def download(term, day, uploaded=None, **points):
     files = {}
     for student, earned in points.items():
         folder = moodle_prefix(f"{student} Li", STUDENTS.index(student))
         files[f"{folder}/{SLUG}.ipynb"] = notebook(earned)
-    return term.download(f"{day}.zip", files, day)
+    at = uploaded and datetime(2026, 12, uploaded, 12)
+    return term.download(f"{day}.zip", files, day, at)
 
 
 @pytest.mark.slow
@@ -84,9 +85,9 @@ def test_earlier_downloads_with_drafts_change_no_grade(term, seed):
 
 def test_a_download_without_a_worksheet_may_hold_a_draft(term):
     worksheet(term, 1)
-    term.grade(download(term, 4, ada=90))
+    term.grade(download(term, 4, uploaded=3, ada=90))
     worksheet(term, 9, ada=(f"{SUBMITTED} - 2 days 5 secs late", 7))
-    term.grade(download(term, 9, ada=90))
+    term.grade(download(term, 9, uploaded=7, ada=90))
     assert term.points() == {"ada": None}
     (line,) = decisions(term)
     assert "enter late_days" in line
@@ -106,7 +107,7 @@ def test_a_status_in_unknown_words_may_be_a_draft(term, status, points):
 @pytest.mark.parametrize("status", [DRAFT, f"{SUBMITTED} - 40 s en retard"])
 def test_the_next_labs_worksheet_settles_no_status(term, status):
     worksheet(term, 6, ada=(status, 5))
-    term.grade(download(term, 6, ada=90))
+    term.grade(download(term, 6, uploaded=5, ada=90))
     worksheet(term, 9, first=50)
     term.grade()
     assert term.points() == {"ada": None}
@@ -124,8 +125,20 @@ def test_the_next_labs_worksheet_settles_no_status(term, status):
 )
 def test_a_status_is_read_or_not_taken_for_punctual(term, status, points):
     worksheet(term, 6, ada=(status, 5))
-    term.grade(download(term, 6, ada=90))
+    files = {f"{moodle_prefix('ada Li', 0)}/{SLUG}.ipynb": notebook(90)}
+    at = datetime(2026, 12, 5, 12, 0, 40 if "40 Sek" in status else 0)
+    term.grade(term.download("all.zip", files, 6, at))
     assert term.points() == {"ada": points}
+
+
+def test_a_missing_upload_shows_that_a_repacked_zips_worksheet_is_old(term):
+    worksheet(term, 10, ben=(SUBMITTED, 4))  # a late copy of an early one
+    term.grade(download(term, 9, ada=90, ben=90))
+    assert term.points() == {"ada": None, "ben": None}
+
+    worksheet(term, 11, ada=(SUBMITTED, 6), ben=(SUBMITTED, 7))
+    term.grade()
+    assert term.points() == {"ada": 80, "ben": 70}
 
 
 def test_a_removed_submission_withholds_no_others_once_it_is_ignored(term):
@@ -136,9 +149,9 @@ def test_a_removed_submission_withholds_no_others_once_it_is_ignored(term):
 
 
 def test_times_that_are_days_apart_are_no_matter_of_seconds(term):
-    worksheet(term, 9, ada=(SUBMITTED, 4))
-    term.grade(download(term, 9, ada=90))
-    worksheet(term, 10, ada=(f"{SUBMITTED} - 2 days late", 7))
+    worksheet(term, 9, ada=(SUBMITTED, 4), ben=(SUBMITTED, 4))
+    term.grade(download(term, 9, ada=90, ben=90))
+    worksheet(term, 10, ada=(f"{SUBMITTED} - 2 days late", 7), ben=(SUBMITTED, 4))
     term.grade()
     (line,) = decisions(term)
     assert "uploaded several times" in line

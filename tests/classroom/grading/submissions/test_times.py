@@ -43,26 +43,34 @@ def worksheet(term: Term, group: str = "", **days: int) -> None:
     term.worksheet("sheet.csv", 11, rows)
 
 
-def download(term: Term, student: str, points: int, day: int) -> str:
+def download(term: Term, student: str, points: int, day: int, uploaded: int = 0) -> str:
     prefix = moodle_prefix(f"{student.title()} Li", NUMBERS[student])
     files = {f"{prefix}/{SLUG}.ipynb": notebook(points)}
-    return term.download(f"{student}{day}.zip", files, day)
+    at = datetime(2026, 12, uploaded or day)
+    return term.download(f"{student}{day}.zip", files, day, at)
+
+
+def repacked(term: Term, day: int) -> str:
+    """Write a zip of Ada's and Cem's work in which both have the date of packing."""
+    folders = moodle_prefix("Ada Li", 11), moodle_prefix("Cem Li", 13)
+    files = {f"{folder}/{SLUG}.ipynb": notebook(100) for folder in folders}
+    return term.download("repacked.zip", files, day)
 
 
 @pytest.mark.parametrize("file_day", [8, 9])
 def test_a_renewed_worksheet_withholds_until_late_days(term: Term, file_day) -> None:
-    worksheet(term, ada=4)
-    term.grade(download(term, "ada", 100, file_day))
-    worksheet(term, ada=8)
+    worksheet(term, ada=4, cem=4)
+    term.grade(repacked(term, file_day))
+    worksheet(term, ada=8, cem=4)
     assert "enter late_days" in term.grade()
 
-    worksheet(term, ada=4)
+    worksheet(term, ada=4, cem=4)
     mark(term, {ids(term)[0]: "counts"})
-    assert term.points() == {"ada": None}
+    assert term.points() == {"ada": None, "cem": 100}
 
     term.write("hand.csv", f"student,lab,late_days\nada,{SLUG},1\n")
     term.grade("--overrides", "hand.csv")
-    assert term.points() == {"ada": 90}
+    assert term.points() == {"ada": 90, "cem": 100}
 
 
 @pytest.mark.parametrize(
@@ -81,14 +89,15 @@ def test_moodles_status_gives_the_seconds(course: Term, day, status, points) -> 
     row = ["Participant 7", "Ada L", "ada", status, f"{day} November 2026, 12:00 PM"]
     course.table("r.csv", [headings, row])
 
-    course.grade(upload(course, "Ada L_7_assignsubmission_file/", 100))
+    at = datetime(2026, 11, day, 12, 0, 40 if "40" in status else 0)
+    course.grade(upload(course, "Ada L_7_assignsubmission_file/", 100, at))
 
     assert course.points() == {"ada": points}
 
 
 def test_two_times_with_one_penalty_give_a_grade(term: Term) -> None:
     worksheet(term, ada=4)
-    term.grade(download(term, "ada", 100, 8))
+    term.grade(download(term, "ada", 100, 8, uploaded=4))
     worksheet(term, ada=6)
     term.grade()
     assert term.points() == {"ada": 100}
@@ -98,7 +107,7 @@ def test_two_times_with_one_penalty_give_a_grade(term: Term) -> None:
 def test_a_second_return_to_a_file_is_not_on_time(term: Term) -> None:
     for points, day in (50, 2), (100, 4), (50, 6), (100, 8):
         worksheet(term, ada=day)
-        said = term.grade(download(term, "ada", points, day + 1))
+        said = term.grade(download(term, "ada", points, day + 1, uploaded=day))
         assert "(attempts:" not in said
     assert term.points() == {"ada": 90}
 
@@ -115,7 +124,7 @@ def test_a_marked_attempt_does_not_keep_its_predecessors_time(term: Term) -> Non
     assert "withheld" in mark(term, {newest: "counts"})
     assert term.points() == {"ada": None}
     explanation = term.grade("--explain", "ada")
-    assert re.search(r"no later than 2026-12-11 00:05 .+: it counts", explanation)
+    assert re.search(r"and 2026-12-11 00:05 .+: it counts", explanation)
 
     worksheet(term, ada=11)
     term.grade()
@@ -126,18 +135,18 @@ def test_a_marked_attempt_does_not_keep_its_predecessors_time(term: Term) -> Non
     ("minutes", "points"), [(-5, 100), (0.1, 100), (3, None), (61, None)]
 )
 def test_a_repacked_zip_needs_a_later_worksheet(term, minutes, points) -> None:
-    worksheet(term, ada=4)
+    worksheet(term, ada=4, cem=4)
     saved_s = datetime(2026, 12, 9).timestamp() - 60 * minutes
     os.utime("sheet.csv", (saved_s, saved_s))
-    name = download(term, "ada", 100, 9)
+    name = repacked(term, 9)
     os.utime(name, (datetime(2026, 12, 9).timestamp(),) * 2)
     said = term.grade(name)
-    assert term.points() == {"ada": points}
+    assert term.points() == {"ada": points, "cem": points}
     assert ("the worksheet again" in " ".join(said.split())) == (not points)
 
-    worksheet(term, ada=4)
+    worksheet(term, ada=4, cem=4)
     term.grade()
-    assert term.points() == {"ada": 100}
+    assert term.points() == {"ada": 100, "cem": 100}
 
 
 @pytest.mark.slow
@@ -148,9 +157,10 @@ def test_an_upload_after_the_download_is_not_its_file(term, minute) -> None:
     name = download(term, "ada", 100, 8)
     os.utime(name, (datetime(2026, 12, 8, tzinfo=UTC).timestamp(),) * 2)
     settings = SETTINGS.replace("12-07", "12-08T00:00:00")  # the download is on time
-    term.write("course.toml", f'timezone = "UTC"\n{settings}')
+    zones = 'timezone = "UTC"\nserver_timezone = "UTC"\n'
+    term.write("course.toml", zones + settings)
     assert "grade a new download" in " ".join(term.grade(name).split())
-    assert term.points() == {"ada": 100}
+    assert term.points() == {"ada": None}
 
 
 @pytest.mark.parametrize("stated", ["2026-12-06T00:00", "2026-12-09T00:00"])
@@ -173,7 +183,7 @@ def test_a_copy_keeps_its_place_among_the_downloads(term, copy_day) -> None:
     draft = download(term, "ada", 50, 2)
     os.utime(draft, (datetime(2026, 12, copy_day).timestamp(),) * 2)
     worksheet(term, ada=9)  # the punctual file, uploaded again
-    later = [download(term, "ada", 100, day) for day in (4, 10)]
+    later = download(term, "ada", 100, 4), download(term, "ada", 100, 10, uploaded=9)
 
     term.grade(draft, *later)
     assert term.points() == {"ada": 100}
@@ -200,8 +210,8 @@ def test_a_partners_file_date_is_only_a_bound(term: Term, day, points) -> None:
 
 
 def test_undecided_times_of_an_earlier_release_are_evidence(term: Term) -> None:
-    worksheet(term, ada=4)
-    term.grade(download(term, "ada", 100, 9))
+    worksheet(term, ada=4, cem=4)
+    assert "withheld" not in term.grade(repacked(term, 9))
     index = json.loads(term.read("ledger/index.json"))
     index["undecided_times"] = {ids(term)[0]: ["2026-12-08 12:00"]}
     term.write("grades/ledger/index.json", json.dumps(index))
@@ -282,8 +292,8 @@ def test_work_that_only_the_worksheet_lists_is_no_zero(term: Term, gradebook) ->
         return [row["total"] for row in term.rows("term.csv")]
 
     term.write("course.toml", SETTINGS.replace("gradebook", gradebook))
-    worksheet(term, ada=4, ben=5)
-    term.grade(download(term, "ada", 71, 9))
+    worksheet(term, ada=8, ben=5)
+    term.grade(download(term, "ada", 81, 9, uploaded=8))
     assert f"ben.{SLUG}: the platform has a submission" in term.read("report.txt")
     assert totals() == ["71", "", "0"]
 
@@ -296,10 +306,10 @@ def test_work_that_only_the_worksheet_lists_is_no_zero(term: Term, gradebook) ->
 def test_reports_a_partners_upload_that_no_download_has(term: Term) -> None:
     term.write("course.toml", SETTINGS + PAIR)
     worksheet(term, ada=4, ben=6)
-    term.grade(download(term, "ada", 71, 5))
+    term.grade(download(term, "ada", 71, 5, uploaded=4))
     assert f"ben.{SLUG}: the platform has a submission" in term.read("report.txt")
 
-    term.grade(download(term, "ben", 95, 7))
+    term.grade(download(term, "ben", 95, 7, uploaded=6))
     assert "the platform has" not in term.read("report.txt")
     assert term.points() == {"ada": 71, "ben": 95}
 
@@ -341,7 +351,8 @@ def test_quotes_a_worksheet_time_until_it_is_readable(course: Term) -> None:
     course.write("course.toml", f'{ROSTER}{DUE}column = "id"\n')
     sheet = "Identifier,name,id,Last modified (submission)\nParticipant 7,Ada L,ada,"
     course.write("r.csv", f"{sheet}11/5/26 21:00")
-    said = course.grade(upload(course, "Ada L_7_assignsubmission_file/", 50))
+    at = datetime(2026, 11, 5, 21)
+    said = course.grade(upload(course, "Ada L_7_assignsubmission_file/", 50, at))
     assert "'11/5/26 21:00' has an unknown or ambiguous format" in said
     course.write("r.csv", f"{sheet}2026-11-05 21:00")
     assert "ambiguous" not in course.grade()

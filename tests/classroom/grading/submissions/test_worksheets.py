@@ -90,6 +90,32 @@ def test_an_old_worksheet_is_noticed_whatever_its_date(term, sheet_saved):
     assert term.points() == {"ada": 70, "ben": 90}
 
 
+@pytest.mark.parametrize("zip_saved", ["07 10:01", "28 09:00"])
+@pytest.mark.parametrize("sheet_saved", ["05 12:00", "07 10:02", "28 09:00"])
+def test_a_single_submission_has_its_uploads_date(term, zip_saved, sheet_saved):
+    worksheet(term, ada="04 10:00")
+    saved("sheet.csv", sheet_saved)
+    term.grade(saved(download(ada="07 10:00"), zip_saved))
+    assert term.points() == {"ada": None}
+
+    worksheet(term, ada="07 10:00")
+    saved("sheet.csv", sheet_saved)
+    term.grade()
+    assert term.points() == {"ada": 70}
+
+
+@pytest.mark.parametrize("sheet_saved", ["01 09:00", "28 09:00"])
+def test_a_removed_submission_is_asked_about(term, sheet_saved):
+    uploads = {"ada": "05 10:00", "ben": "05 11:00"}
+    worksheet(term, **uploads)
+    term.grade(download(**uploads))
+    worksheet(term, ben="05 11:00")
+    saved("sheet.csv", sheet_saved)
+    term.grade()
+    assert term.points() == {"ada": None, "ben": 90}
+    assert "if it was removed" in decisions(term)[0]
+
+
 @pytest.mark.parametrize(
     ("click", "other", "points"),
     [("05 23:00", "05 10:00", 90), ("06 09:00", "06 10:00", 80)],
@@ -164,6 +190,24 @@ def test_work_that_was_reopened_before_any_download_is_no_zero(term):
     (line,) = decisions(term)
     assert "it was reopened" in line
     assert [row["total"] for row in term.rows("term.csv")] == ["", "80", "0"]
+
+
+@pytest.mark.parametrize(
+    ("status", "extension", "total"),
+    [
+        ("", "05", ""),
+        (" - Assignment is overdue by: 40 secs -  - ", "05T23:59:00", "0"),
+        (" - Assignment is overdue by: 2 days 13 hours -  - ", "07", "0"),
+        (" - Assignment is overdue by: 2 days 13 hours -  - ", "09", ""),
+        (" - Abgabeende überschritten seit: 2 Tage 13 Stunden", "07", "0"),
+    ],
+)
+def test_overdue_work_is_a_zero_in_a_punctual_class(term, status, extension, total):
+    term.write("course.toml", f"{SETTINGS}extensions.cem = 2026-11-{extension}")
+    uploads = {"ada": "05 10:00", "ben": "05 11:00"}
+    worksheet(term, cem=f", No submission{status}", **uploads)
+    term.grade(download(**uploads))
+    assert [row["total"] for row in term.rows("term.csv")] == ["90", "90", total]
 
 
 @pytest.mark.parametrize("keeps_dates", [True, False])
