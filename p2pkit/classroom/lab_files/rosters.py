@@ -29,6 +29,12 @@ MAIL_HEADINGS = plain_words("email mail emailaddress emailadresse adressedecourr
 PARTICIPANT = re.compile(r"(?:Participant|Teilnehmer|Deelnemer)\D{0,8}(\d+)")
 """The first cell of a row in Moodle's worksheet; its number differs by assignment."""
 
+IDENTIFIERS = plain_words("identifier id")
+"""The heading of that cell, by which it is found if the columns were moved."""
+
+NAME_HEADING = re.compile(r"name|naam|^nom")
+"""Part of the heading of a worksheet's names, in the languages of `PARTICIPANT`."""
+
 ANONYMOUS = re.compile(r"Participant \d+", re.IGNORECASE)
 """The id of a student in a worksheet without names, whatever its language."""
 
@@ -164,7 +170,7 @@ def participant_in(roster: Roster, student: Student) -> str:
     matches = (
         PARTICIPANT.fullmatch(cell)
         for index, (heading, cell) in cells
-        if index == 0 or plain_word(heading) in ("identifier", "id")
+        if index == 0 or plain_word(heading) in IDENTIFIERS
     )
     return next((match[1] for match in matches if match), "")
 
@@ -189,19 +195,23 @@ def revealed_ids(sheets: Iterable[Roster]) -> dict[str, str]:
 
 
 def _anonymous_worksheet(rows: Rows, column: str) -> Roster | None:
-    """Return Moodle's worksheet if it has no ids, and a status in place of names."""
+    """Return Moodle's worksheet if only participants' numbers identify its students."""
     id_headings = ID_HEADINGS | MAIL_HEADINGS | {plain_word(column)}
     for index, headings in enumerate(rows[:MAX_TITLE_ROWS]):
-        words = [plain_word(heading) for heading in headings[1:] if heading]
-        if words[:1] != ["status"] or id_headings.intersection(words):
+        words = [plain_word(heading) for heading in headings]
+        if "status" not in words:
+            continue
+        position = next((n for n, word in enumerate(words) if word in IDENTIFIERS), 0)
+        others = {word for n, word in enumerate(words) if word and n != position}
+        if others & id_headings or any(map(NAME_HEADING.search, others)):
             continue
         students = {
             match[1]: Student(f"Participant {match[1]}", tuple(row))
             for row in rows[index + 1 :]
-            if (match := PARTICIPANT.fullmatch(_cell(row, 0)))
+            if (match := PARTICIPANT.fullmatch(_cell(row, position)))
         }
         if students:
-            return Roster(tuple(students.values()), tuple(headings))
+            return Roster(tuple(students.values()), tuple(headings), position)
     return None
 
 

@@ -1,5 +1,6 @@
 """Moodle's group assignments, anonymous submissions and reopened attempts."""
 
+import csv
 import zipfile
 from collections.abc import Mapping
 from datetime import datetime
@@ -104,6 +105,17 @@ def test_a_group_gets_only_a_comment_that_all_members_have(term, students) -> No
     else:
         assert pages.keys() == {"cy", "dee"}
         assert "has nothing for ada, ben, eve:" in said
+
+
+def test_a_page_does_not_reach_a_student_who_joined_the_group_later(term) -> None:
+    grade_groups(term)
+    write_sheet(term, GROUPS | {"ben": "R&D_2"})
+    term.write("n.csv", f"{LAB}/Team A_3,ada,ben\n{LAB}/RD 2_1,cy,dee\n")
+
+    said = term.grade("--names", "n.csv")
+
+    assert received(FEEDBACK, {3: ["ada"], 1: ["ben", "cy", "dee"]}).keys() == {"ada"}
+    assert "has nothing for ben, cy, dee, eve:" in said
 
 
 def test_no_feedback_zip_is_written_without_a_groups_id(term: Term) -> None:
@@ -224,6 +236,64 @@ def test_grades_and_overrides_follow_revealed_identities(term, labels) -> None:
     assert term.points() == {"ben": 80, "ada": 65}
     assert term.rows("term.csv")[0]["total"] == "65"
     assert "decision" not in said
+
+
+def test_anonymous_groups_keep_their_grades_when_they_are_revealed(term) -> None:
+    write_sheet(term, GROUPS)
+    named = Path("sheet.csv").read_text()
+    rows = [line.split(",", 3) for line in named.splitlines()]
+    statuses = ["Status", *["Submitted for grading"] * len(GROUPS)]
+    lines = [
+        f"{row[0]},{status},{row[3]}\n"
+        for row, status in zip(rows, statuses, strict=True)
+    ]
+    term.write("sheet.csv", "".join(lines))
+    term.grade(download(term, {"Team A_3": 80, "RD 2_1": 60}))
+    assert term.points()["Participant 4"] == 60
+    term.write("sheet.csv", named)
+
+    said = term.grade()
+
+    assert term.points() == {"ada": 80, "ben": 80, "cy": 60, "dee": 60}
+    assert "Changed grades" not in said
+
+
+def test_a_grade_that_changes_when_it_is_revealed_is_listed(term: Term) -> None:
+    write_statuses(term, BOTH, names=False)
+    term.grade(download(term, ANONYMOUS_WORK))
+    write_statuses(term, BOTH, names=True)
+    term.write("o.csv", f"student,lab,adjust\nada,{LAB},5\n")
+
+    said = term.grade("--overrides", "o.csv")
+
+    changes = [line for line in said.splitlines() if ": was " in line]
+    assert changes == [f"ada.{LAB}: was 60 of 100 points, now 65 of 100 points"]
+
+
+def test_a_group_in_the_roster_with_a_students_name_costs_no_feedback(term) -> None:
+    people = [["Ada", "Li", "ada", "Ada Li"], ["Ben", "Li", "ben", ""]]
+    term.table(
+        "class.csv", [["First name", "Last name", "ID number", "Groups"], *people]
+    )
+    write_statuses(term, BOTH, names=True)
+
+    term.grade(download(term, {"Ben Li_31": 80, "Ada Li_32": 60}))
+
+    assert "80 of 100" in received(FEEDBACK, {31: ["ben"], 32: ["ada"]})["ben"]
+
+
+@pytest.mark.parametrize("names", [False, True])
+def test_a_worksheets_columns_may_be_in_any_order(term: Term, names: bool) -> None:
+    write_statuses(term, BOTH, names=names)
+    term.grade(download(term, ANONYMOUS_WORK))
+    write_statuses(term, BOTH | {"ada": "Reopened -  - "}, names=names)
+    rows = csv.reader(Path("sheet.csv").read_text().splitlines())
+    term.table("sheet.csv", [row[::-1] for row in rows])
+
+    term.grade()
+
+    assert uploaded(term) == {"Participant 31": "40"}
+    assert uploaded(term, f"{LAB}-reopened") == {"Participant 32": "30"}
 
 
 def test_an_anonymous_override_does_not_pass_to_a_resubmission(term: Term) -> None:

@@ -3,7 +3,7 @@
 They are kept in ``ledger/grades.json``. No grade depends on that file.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 
@@ -48,6 +48,14 @@ class EarlierGrades:
 
     def save(self) -> None:
         replace_file(self._path, msgspec.json.encode(self._given, order="sorted"))
+
+    def reveal(self, revealed: Mapping[str, str]) -> None:
+        """Pass the grades of anonymous ids to their students; see `revealed_ids`."""
+        for name in [*self._given]:
+            alias, _, slug = name.partition(".")
+            if student := revealed.get(alias.casefold()):
+                history = self._given.pop(name)
+                self._given.setdefault(f"{student}.{slug}", []).extend(history)
 
     def update(self, grades: Sequence[Grade]) -> list[str]:
         """Store all current grades; return a line on each one that has changed."""

@@ -15,7 +15,12 @@ from p2pkit.classroom.grading.submissions.downloads import OUTGOING
 from p2pkit.classroom.grading.submissions.platforms import COLUMNS
 from p2pkit.classroom.grading.submissions.register import Register
 from p2pkit.classroom.grading.submissions.statuses import reopened_in
-from p2pkit.classroom.lab_files.rosters import Roster, Student, participant_in
+from p2pkit.classroom.lab_files.rosters import (
+    PARTICIPANT,
+    Roster,
+    Student,
+    participant_in,
+)
 from p2pkit.classroom.lab_files.tables import plain_word, plain_words
 from p2pkit.core import LabError
 
@@ -118,10 +123,15 @@ def split_reopened(table: Table, sheet: Roster) -> tuple[Table, Table]:
     Moodle gives an uploaded grade to the newest attempt, even if that has no file.
     """
     ids = reopened_in(sheet)
-    identifiers = {student.row[0] for student in sheet.students if student.id in ids}
+    identifiers = {
+        cell
+        for student in sheet.students
+        if student.id in ids
+        for cell in filter(PARTICIPANT.fullmatch, student.row)
+    }
     headings, *rows = table
-    submitted = [row for row in rows if row[0] not in identifiers]
-    reopened = [row for row in rows if row[0] in identifiers]
+    submitted = [row for row in rows if identifiers.isdisjoint(row)]
+    reopened = [row for row in rows if not identifiers.isdisjoint(row)]
     return [headings, *submitted], [headings, *reopened]
 
 

@@ -96,7 +96,9 @@ def feedback_folders(grades: Sequence[Grade], register: Register) -> Folders:
         if grade.entry.label.platform == "moodle"
         if grade.entry.label.number and not grade.entry.is_stray
     ]
-    if any(register.members(grade.entry.label, slug) for grade in uploads):
+    # A group may have a student's name; it is meant only if the worksheet has groups.
+    names_group = register.members if _groups(sheet) else register.is_group
+    if any(names_group(grade.entry.label, slug) for grade in uploads):
         return _group_folders(uploads, register)
     folders = _student_folders(uploads, sheet)
     graded = (grade.result.student for grade in grades)
@@ -126,18 +128,22 @@ def _student_folders(uploads: Sequence[Grade], sheet: Roster) -> dict[str, str]:
 def _group_folders(uploads: Sequence[Grade], register: Register) -> Folders:
     """Return the folders of the groups' uploads, if one page is true of all members.
 
-    A page with one member's own points or comment must not reach the others.
+    A page with one member's own points or comment must not reach the others, and no
+    page must reach a student who has joined the group since.
     """
+    slug = uploads[0].result.lab
     by_folder = defaultdict(list)
     for grade in uploads:
         label = grade.entry.label
-        if grade.result.student in register.members(label, grade.result.lab):
+        if grade.result.student in register.members(label, slug):
             by_folder[FOLDER.format(label.text)].append(grade)
-    return {
-        folder: [grade.result.student for grade in members]
-        for folder, members in by_folder.items()
-        if all(_told(grade) == _told(members[0]) for grade in members)
-    }
+    folders = {}
+    for folder, grades in by_folder.items():
+        students = [grade.result.student for grade in grades]
+        is_whole = register.group_of(students[0], slug) == {*students}
+        if is_whole and all(_told(grade) == _told(grades[0]) for grade in grades):
+            folders[folder] = students
+    return folders
 
 
 def _told(grade: Grade) -> tuple[object, ...]:

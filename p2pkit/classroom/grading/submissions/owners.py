@@ -17,7 +17,7 @@ from p2pkit.classroom.grading.submissions.attempts import Attempt
 from p2pkit.classroom.grading.submissions.platforms import Label
 from p2pkit.classroom.grading.submissions.register import Register, Unassigned, key_of
 from p2pkit.classroom.grading.submissions.times import unix_time
-from p2pkit.classroom.lab_files.rosters import STUDENT
+from p2pkit.classroom.lab_files.rosters import STUDENT, revealed_ids
 
 OTHER_TEAM = (
     "the team stays as it was first read, but the roster now has another; to confirm "
@@ -44,6 +44,7 @@ class Owners:
     ) -> None:
         self.register = register
         self.settings = settings
+        self._revealed = revealed_ids(register.sheets.values())
         self._labels: dict[str, list[Label]] = defaultdict(list)  # by lab
         self._labs_of_row: dict[str, set[str]] = defaultdict(set)
         # As they are stored, by lab and by the name of the group or the submitter
@@ -135,11 +136,12 @@ class Owners:
             return structs.replace(attempt, problem=problem)
         is_group = register.is_group(label, lab)
         team = students if is_group and register.has_groups(lab) else ()
+        first = [self._revealed.get(key_of(id_), id_) for id_ in attempt.first_team]
         return structs.replace(
             _unassigned(attempt),
             students=students,
             is_group=is_group,
-            first_team=attempt.first_team or team,
+            first_team=tuple(first or team),
         )
 
     def _as_stored(self, attempt: Attempt) -> Attempt:
