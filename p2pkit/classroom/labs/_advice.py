@@ -1,12 +1,14 @@
 """Advice that is left out where another mistake explains the failure."""
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from functools import wraps
+from operator import is_
 
 from msgspec.structs import replace
 
 from p2pkit.classroom.labs.check import ESSENTIAL_SUFFIX, Case, Check, Judge
 from p2pkit.harness import Finding, Subject, Verdict
+from p2pkit.harness.scenarios.comparison import Call, compare_calls
 from p2pkit.harness.scenarios.findings import NO_ERROR
 
 SOCKETS_ADVICE = "on sockets too, time and randomness come only from `self.ctx`"
@@ -33,6 +35,15 @@ def builds_on(condition: object, reason: str, finding: Finding) -> Finding:
     may count them apart. Unlike `only_if`, this never changes what a finding earns.
     """
     return finding if finding.share else only_if(condition, reason, finding)
+
+
+def true_or_false(
+    claim: str, calls: Sequence[Call], rule: str, weight: float = 1.0
+) -> Finding:
+    """Require `True` or `False` of each call: `None`, 0 and 1 are wrong results."""
+    if all(bool(call.result) == call.expected for call in calls):  # she keeps `rule`
+        rule = "it returns `True` or `False` in every case, and no other value"
+    return compare_calls(claim, calls, rule, weight, same=is_)
 
 
 def advice_needs(helper: Check) -> Callable[[Judge], Judge]:

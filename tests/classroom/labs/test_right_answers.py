@@ -11,6 +11,7 @@ from p2pkit.classroom.lab_files.release import run_in_process
 from p2pkit.classroom.labs import LabSession, find
 from p2pkit.classroom.labs.check import near
 from p2pkit.harness import LocalSubject
+from tests.classroom.labs.solved_classes import names_of
 
 COURSE = Course(Path(__file__).parents[3] / "labs")
 
@@ -51,3 +52,52 @@ def test_merkle_verifier_may_reject_the_copy_of_a_last_node() -> None:
     names["check_proof"] = check_proof
 
     assert lab.check("1.2") == 12
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("slug", "check_id", "name"),
+    [
+        ("lab3_chord", "1.1", "within"),
+        ("lab5_failure_detection", "3.1", "overrides"),
+        ("lab10_chain", "1.2", "check_proof"),
+        ("lab12_break_it", "1.1", "store_ok"),
+        ("lab12_break_it", "2.1", "broadcast_ok"),
+    ],
+)
+def test_true_or_false_is_judged_alike(slug: str, check_id: str, name: str) -> None:
+    right = names_of(COURSE.source(slug))[name]
+    lab = find(slug)
+
+    def share(convert: Any) -> float:
+        subject = LocalSubject({name: lambda *args: convert(right(*args))})
+        return lab[check_id].examine(subject, lab.case(check_id, "generic")).share
+
+    assert share(np.bool_) == 1
+    assert share(lambda result: result or None) == share(int) == 0
+
+
+def test_a_missing_false_is_not_blamed_on_the_proof() -> None:
+    names, lab = solved("lab10_chain")
+    right = names["check_proof"]
+    names["check_proof"] = lambda *args: right(*args) or None
+
+    rules = {finding.hint for finding in lab._examine("1.2").findings} - {""}
+
+    assert rules == {"it returns `True` or `False` in every case, and no other value"}
+
+
+def test_expected_peers_are_shown_as_the_pairs_that_rewrite_returns() -> None:
+    names, lab = solved("lab11_packets")
+    right = names["rewrite"]
+
+    def rewrite(*args: Any) -> Any:
+        fields, data = right(*args)
+        return fields | {"peers": [(ip, 0) for ip, _ in fields.get("peers", ())]}, data
+
+    names["rewrite"] = rewrite
+
+    [finding] = lab._examine("1.1").findings
+
+    assert finding.measured.endswith("`peers` is [('192.0.2.0', 0)]")
+    assert finding.expected.startswith("[('192.0.2.0', ")

@@ -35,7 +35,6 @@ from p2pkit.harness import (
     ask,
     listed,
     play_whole,
-    shown,
 )
 from p2pkit.harness.scenarios.comparison import (
     Text,
@@ -65,7 +64,7 @@ def encodes_message(subject: Subject, case: Case) -> Verdict:
     findings = []
     for kind in (wire.Ping, wire.Pong):
         message = kind(rng.randrange(2**16), rng.randrange(100))
-        claim = f"`to_wire` gives the bytes of {shown(message)}"
+        claim = f"`to_wire` gives the bytes of a {kind.__name__}"
         cases = [(message, wire.CODEC.encode(message))]
         rule = "the codec defines the bytes of a message"
         findings.append(returns(claim, subject, "to_wire", cases, rule))

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from itertools import pairwise
 
-from p2pkit.classroom.labs._advice import only_if
+from p2pkit.classroom.labs._advice import only_if, true_or_false
 from p2pkit.classroom.labs._repeatable import same_contents
 from p2pkit.classroom.labs._runs import also_visible, on_sockets, verdict_on
 from p2pkit.classroom.labs.check import Case, check, deduction, essential, exact
@@ -162,13 +162,8 @@ def verifies_proof(subject: Subject, case: Case) -> Verdict:
             result = Text(f"no result: {error}")
         args = leaf, index, path, root
         calls[claim].append(_shortened(Call("check_proof", args, result, is_valid)))
-
-    def agrees(result: object, is_valid: bool) -> bool:
-        return not isinstance(result, Text) and bool(result) == is_valid
-
     findings = [
-        compare_calls(claim, calls[claim], rule, same=agrees)
-        for claim, rule in PROOF_RULES.items()
+        true_or_false(claim, calls[claim], rule) for claim, rule in PROOF_RULES.items()
     ]
     return Verdict(essential(findings, 0, 1), case.seed)
 

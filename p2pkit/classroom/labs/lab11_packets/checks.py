@@ -21,7 +21,7 @@ from p2pkit.core import Address, LabError, P2PError, Settings, Targets
 from p2pkit.core.driver import seeded
 from p2pkit.harness import Finding, OneNode, Run, Subject, Verdict, ask, play_whole
 from p2pkit.harness.scenarios.comparison import Text, compare, sends
-from p2pkit.harness.scenarios.plain_values import plain
+from p2pkit.harness.scenarios.plain_values import as_returned
 from p2pkit.observe.capture.ring import validate_crafted
 from p2pkit.observe.capture.synthesis import datagram
 
@@ -80,17 +80,19 @@ def dissects(subject: Subject, case: Case) -> Verdict:
         messages = Query(txid, count, rng.randbytes(8), agent), Peers(txid, peers)
         findings += [_rewritten(subject, message, count) for message in messages]
     failed = [finding for finding in findings if not finding.holds]
-    return _all_of(case, *(failed[:1] or findings))  # the first is the shortest
+    return _all_of(case, *(failed[:1] or findings[:2]))  # the first is the shortest
 
 
 def _rewritten(subject: Subject, message: Query | Peers, count: int) -> Finding:
     """Judge the fields that `Pex` reads from a message, then the bytes it builds."""
     data = CODEC.encode(message)
     txid = message.txid ^ 1
-    wanted = plain({"count": count} | asdict(message))
+    wanted = {"count": count} | asdict(message)
+    if isinstance(message, Peers):
+        wanted["peers"] = as_returned([*message.peers])
     fields, built = subject.call("rewrite", data, list(wanted), txid)
-    what = f"{type(message).__name__} with count {count}"
-    packet = f"Pex(bytes.fromhex('{data.hex()}'))"
+    what = type(message).__name__
+    packet = f"Pex(bytes.fromhex('{data.hex()}')) with count {count}"
     for name, value in wanted.items():
         if (parsed := fields.get(name)) != value:
             claim = f"{what}: the field `{name}` is read correctly"
@@ -112,7 +114,7 @@ def accounts(subject: Subject, case: Case) -> Verdict:
     wanted = {"ip": IP * len(entries), "udp": UDP * len(entries), "peers": peers}
     wanted["pex"] = sum(len(entry.data) for entry in entries) - peers
     wanted["ethernet"] = sum(map(len, frames)) - sum(wanted.values())
-    ledger = subject.call("ledger", frames)
+    ledger = subject.call("ledger", [*frames])
     what = f"for a capture of {len(frames)} frames, ledger returned"
     rule = "each byte counts once; what follows the IP packet is Ethernet's padding"
     sums = compare("all sums", what, ledger, wanted, rule)

@@ -128,6 +128,7 @@ def ignores_duplicates(subject: Subject, case: Case) -> Verdict:
             knows,
             [True, True, False],
             "each rumor is stored where knows() looks for it",
+            holds=knows[0] is knows[1] is True and knows[2] is False,
         ),
         _check_many_rumors(subject, case),
     )

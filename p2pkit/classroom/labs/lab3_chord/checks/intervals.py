@@ -1,12 +1,11 @@
 """Checks 1.1 and 1.2: intervals on the ring, and key ownership."""
 
-import operator
 from bisect import bisect_left
 from collections import defaultdict
 from collections.abc import Iterable
 from itertools import product
 
-from p2pkit.classroom.labs._advice import advice_needs
+from p2pkit.classroom.labs._advice import advice_needs, true_or_false
 from p2pkit.classroom.labs._runs import also_highest
 from p2pkit.classroom.labs.check import Case, check, essential
 from p2pkit.classroom.labs.lab3_chord import wire
@@ -98,8 +97,7 @@ def tests_interval(subject: Subject, case: Case) -> Verdict:
     )
     rule = "it returns True for the ids clockwise from `after` to `upto`, or else False"
     findings = [
-        compare_calls(claim, made, rule, weight, same=operator.is_)
-        for claim, made, weight in claims
+        true_or_false(claim, made, rule, weight) for claim, made, weight in claims
     ]
     return Verdict(essential(findings, 1), case.seed)
 

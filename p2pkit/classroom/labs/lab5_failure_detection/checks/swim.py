@@ -1,11 +1,15 @@
 """Checks 3.1 and 3.2: suspicion and refutation."""
 
-import operator
 from collections.abc import Iterable
 from itertools import product
 from typing import Any
 
-from p2pkit.classroom.labs._advice import advice_needs, builds_on, only_if
+from p2pkit.classroom.labs._advice import (
+    advice_needs,
+    builds_on,
+    only_if,
+    true_or_false,
+)
 from p2pkit.classroom.labs._deadlines import deductions
 from p2pkit.classroom.labs._runs import also_visible
 from p2pkit.classroom.labs.check import ROUNDING, Case, check, deduction, essential
@@ -22,7 +26,7 @@ from p2pkit.classroom.labs.lab5_failure_detection.checks.harness import (
     with_visible_seed,
 )
 from p2pkit.harness import Finding, Said, Subject, Verdict, ask
-from p2pkit.harness.scenarios.comparison import Text, returns
+from p2pkit.harness.scenarios.comparison import Text, calls_of
 
 
 @check(
@@ -44,9 +48,9 @@ def ranks_updates(subject: Subject, case: Case) -> Verdict:
         )
         cases = [(*pair, _supersedes(*pair)) for pair in pairs]
         claim = f"an update `{state}` wins where it should"
-        rule = f"{rules[state]}; nothing wins over dead; the result is True or False"
+        rule = f"{rules[state]}; nothing wins over dead"
         findings.append(
-            returns(claim, subject, "overrides", cases, rule, same=operator.is_)
+            true_or_false(claim, calls_of(subject, "overrides", cases), rule)
         )
     return Verdict(tuple(findings), case.seed)
 

@@ -109,7 +109,7 @@ def reads_rare_frames(subject: Subject, case: Case) -> Verdict:
 def layer_bytes_add_up(subject: Subject, case: Case) -> Verdict:
     built = capture(case["dht_nodes"], case.seed)
     frames = [frame.frame for frame in built]
-    ledger = subject.call("ledger", frames)
+    ledger = subject.call("ledger", [*frames])
     if not isinstance(ledger, dict):
         reason = f"ledger(frames) returned {type(ledger).__name__}, not a dict"
         raise LabError(reason)

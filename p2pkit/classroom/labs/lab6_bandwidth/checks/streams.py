@@ -1,7 +1,6 @@
 """Checks 3.1 and 3.2: message framing and stream reassembly."""
 
 from functools import partial
-from typing import Any
 
 from p2pkit.classroom.labs.check import Case, check, deduction, essential
 from p2pkit.classroom.labs.lab6_bandwidth.checks.headers import each_apart
@@ -15,17 +14,17 @@ SEQ_MODULUS = 1 << 32
 
 SEGMENT_BYTES = 500
 
-Segments = list[list[Any]]
+Segments = list[tuple[int, bytes]]
 """Pairs of a sequence number and the bytes that begin there, in order of arrival."""
 
 _RARE_SEGMENTS: dict[str, tuple[Segments, int, bytes]] = {
     "a segment that lies inside another": (
-        [[10, b"abcd"], [11, b"b"], [14, b"e"]], 10, b"abcde"
+        [(10, b"abcd"), (11, b"b"), (14, b"e")], 10, b"abcde"
     ),
     "segments of different lengths with the same number": (
-        [[10, b"a"], [10, b"abc"], [10, b"ab"], [13, b"d"]], 10, b"abcd"
+        [(10, b"a"), (10, b"abc"), (10, b"ab"), (13, b"d")], 10, b"abcd"
     ),
-    "nothing, if the first segment is missing": ([[11, b"bc"]], 10, b""),
+    "nothing, if the first segment is missing": ([(11, b"bc")], 10, b""),
 }  # fmt: skip
 """Cases that random segments produce only by chance."""
 
@@ -102,7 +101,7 @@ def _check_split(
 def _check_reassembly(
     subject: Subject, claim: str, segments: Segments, first: int, stream: bytes
 ) -> Finding:
-    cases = [([*map(list, segments)], first, stream)]
+    cases = [([*segments], first, stream)]
     rule = (
         "a segment adds only its new bytes, at its offset from `first` modulo "
         "2 ** 32; a gap ends the stream"
@@ -115,7 +114,7 @@ def _segment(stream: bytes, first: int, rng: Rng) -> Segments:
     offset = 0
     while offset < len(stream):
         data = stream[offset : offset + rng.randint(1, SEGMENT_BYTES)]
-        segments.append([(first + offset) % SEQ_MODULUS, data])
+        segments.append(((first + offset) % SEQ_MODULUS, data))
         offset += len(data)
     return segments
 
@@ -126,7 +125,7 @@ def _with_overlaps(stream: bytes, first: int, rng: Rng) -> Segments:
     while offset < len(stream):
         start = max(0, offset - rng.randint(0, 200))
         end = offset + rng.randint(1, SEGMENT_BYTES)
-        segments.append([(first + start) % SEQ_MODULUS, stream[start:end]])
+        segments.append(((first + start) % SEQ_MODULUS, stream[start:end]))
         offset = end
     return _shuffle_segments(segments, rng)
 
