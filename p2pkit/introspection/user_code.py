@@ -90,10 +90,15 @@ def is_cloned_file(file: str) -> bool:
     return _origin(file) == "clone"
 
 
+def is_in_library_folder(file: str) -> bool:
+    """Return whether its path alone shows that a file is a library's."""
+    is_in_pip_folder = not _PIP_FOLDERS.isdisjoint(file.split(os.sep))
+    return is_in_pip_folder or file.startswith((*LIBRARY_DIRS, "<frozen "))
+
+
 @lru_cache(maxsize=16_384)
 def _origin(file: str) -> Literal["installed", "clone", "user"]:
-    is_in_pip_folder = not _PIP_FOLDERS.isdisjoint(file.split(os.sep))
-    if is_in_pip_folder or file.startswith((*LIBRARY_DIRS, "<frozen ")):
+    if is_in_library_folder(file):
         return "installed"
     if file.startswith("<"):
         return "user"

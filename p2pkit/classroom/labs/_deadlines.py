@@ -6,7 +6,7 @@ from typing import Any
 
 from p2pkit.classroom.labs.check import ROUNDING, deduction
 from p2pkit.harness import Finding, OneNode, Said, StudentError
-from p2pkit.harness.scenarios.findings import NO_ERROR
+from p2pkit.harness.scenarios.findings import failed_with
 
 MAX_LATE_SHARE = 0.4
 """How late a node may act, as a share of its timeout or period. That allows for a
@@ -54,8 +54,7 @@ def deductions(observe: Callable[..., list[Finding]], *args: Any) -> list[Findin
     try:
         return [deduction(finding) for finding in observe(*args)]
     except StudentError as error:
-        claim = "your code raises no error"
-        return [Finding(claim, 0.0, NO_ERROR, str(error), error.own_lines)]
+        return [failed_with(error, "your code raises no error")]
 
 
 def next_sent(node: OneNode, kind: type, within_s: float) -> list[Said]:

@@ -5,11 +5,13 @@ from typing import Any
 
 from msgspec.structs import astuple, replace
 
+from p2pkit.core import LabError
 from p2pkit.harness import Finding, OneNode, Run, Verdict
-from p2pkit.harness.scenarios.comparison import Witnessed
 from p2pkit.harness.scenarios.comparison import seen_in as seen_in
+from p2pkit.harness.scenarios.findings import Witnessed
 from p2pkit.harness.scenarios.playback import Playback
 from p2pkit.harness.scenarios.runner import collect_runs
+from p2pkit.harness.scenarios.student_errors import CheckStopped
 
 
 def witnessed(findings: Iterator[object]) -> tuple[Finding, ...]:
@@ -39,6 +41,16 @@ def with_evidence(verdict: Verdict) -> Verdict:
         Finding(*astuple(finding)[:fields]) for finding in verdict.findings
     )
     return replace(verdict, findings=findings)
+
+
+def stopped_by(error: LabError, seed: int) -> Verdict:
+    """Return the verdict of a check that an error has ended."""
+    lines = getattr(error, "own_lines", "")
+    verdict = Verdict(seed=seed, stopped=str(error), own_lines=lines)
+    if not isinstance(error, CheckStopped):
+        return verdict
+    seed = seed if error.seed is None else error.seed
+    return replace(verdict, seed=seed, events=error.events, can_trace=error.can_trace)
 
 
 def failed_case(

@@ -11,6 +11,7 @@ from functools import partial
 
 from p2pkit.core import (
     RequestTimeout,
+    brief,
     format_address,
 )
 from p2pkit.harness.conformance.kademlia import OUR_ID
@@ -82,7 +83,7 @@ class ServentPeer:
                 stream = streams.enter_context(self.stream(place))
                 status = _handshake(stream, b"GNUTELLA CONNECT/0.6\r\n" + HEADERS)
                 if b" 200" not in status[:17]:
-                    reason = f"connection {place + 1} was refused with {status[:60]!r}"
+                    reason = f"connection {place + 1} was refused with {brief(status)}"
                     raise NotObserved(reason)
                 stream.sendall(b"GNUTELLA/0.6 200 OK\r\n\r\n")
                 neighbors.append(Neighbor(stream, self.line.numbers))
@@ -102,7 +103,7 @@ def _read(stream: socket.socket, size: int) -> bytes:
     data = b""
     while len(data) < size:
         data_in = stream.recv(size - len(data))
-        expect(data_in, f"the node closed the connection after {data[:60]!r}")
+        expect(data_in, f"the node closed the connection after {brief(data)}")
         data += data_in
     return data
 
@@ -166,7 +167,7 @@ def _answers_handshake(peer: ServentPeer) -> None:
     with peer.stream() as stream:
         data_in = _handshake(stream, b"GNUTELLA CONNECT/0.6\r\n" + HEADERS)
     is_status = data_in.startswith(b"GNUTELLA/0.") and data_in[13:16].isdigit()
-    expect(is_status, f"the response is {data_in[:60]!r}")
+    expect(is_status, f"the response is {brief(data_in)}")
 
 
 @_servent_must(
@@ -274,4 +275,4 @@ def _accepts_extension(peer: ServentPeer) -> None:
 def _accepts_v04(peer: ServentPeer) -> None:
     with peer.stream() as stream:
         data_in = _handshake(stream, b"GNUTELLA CONNECT/0.4\n\n")
-    expect(data_in.startswith(b"GNUTELLA OK"), f"the response is {data_in[:60]!r}")
+    expect(data_in.startswith(b"GNUTELLA OK"), f"the response is {brief(data_in)}")

@@ -7,6 +7,7 @@ from functools import partial
 from hashlib import sha1
 from typing import Any
 
+from p2pkit.core import brief
 from p2pkit.core.libraries import bdecode, bencode
 from p2pkit.harness.conformance.rules import (
     Deviation,
@@ -89,7 +90,7 @@ def _split_field(values: Fields, key: bytes, size: int) -> list[bytes]:
     """Split the string under `key` into pieces of `size` bytes."""
     raw: Any = values.get(key)
     is_whole = type(raw) is bytes and not len(raw) % size
-    expect(is_whole, f"{key.decode()} is {raw!r:.60}")
+    expect(is_whole, f"{key.decode()} is {brief(raw)}")
     return [raw[start : start + size] for start in range(0, len(raw), size)]
 
 

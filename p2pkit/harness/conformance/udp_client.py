@@ -9,6 +9,7 @@ from p2pkit.core import (
     Address,
     RemoteProtocolError,
     RequestTimeout,
+    brief,
     format_address,
 )
 from p2pkit.harness.conformance.rules import (
@@ -39,12 +40,12 @@ class Line:
                     try:
                         response = read(data_in)
                     except (IndexError, ValueError, RemoteProtocolError) as error:
-                        reason = f"{data_in[:60]!r} cannot be parsed: {error}"
+                        reason = f"{brief(data_in)} cannot be parsed: {error}"
                         raise Deviation(reason) from None
                     if response is not None:
                         return response
         reason = (
-            f"{format_address(self.address)} does not answer {data[:60]!r}: is a node "
+            f"{format_address(self.address)} does not answer {brief(data)}: is a node "
             "of this protocol there?"
         )
         raise RequestTimeout(reason)

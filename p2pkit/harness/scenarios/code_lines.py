@@ -31,10 +31,10 @@ def trace(source: Run | tuple[OneNode, slice] | None, playback: Playback) -> Cod
     if isinstance(source, tuple):
         return _trace_node(*source, playback)
     if source is None or source._protocol is None:
-        reason = (
-            "cannot show the lines of this run, as only one in virtual time can be "
-            "repeated: leave out code=True"
-        )
+        why = "its check steers it step by step, and it cannot be repeated alone"
+        if source is None or source._is_on_sockets:
+            why = "only one in virtual time can be repeated"
+        reason = f"cannot show the lines of this run, as {why}: leave out code=True"
         raise LabError(reason)
     return _trace_run(source, source._protocol, playback)
 

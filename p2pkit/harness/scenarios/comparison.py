@@ -14,11 +14,12 @@ from msgspec.structs import asdict
 
 from p2pkit.core import Address
 from p2pkit.core.value_text import counted
-from p2pkit.harness.scenarios.findings import Finding, ask
+from p2pkit.harness.scenarios.findings import Finding, Witnessed, ask
 from p2pkit.harness.scenarios.message_journal import shown
 from p2pkit.harness.scenarios.mock_log import inputs_text
 from p2pkit.harness.scenarios.mock_neighbors import OneNode, Sent
 from p2pkit.harness.scenarios.runner import Run
+from p2pkit.harness.scenarios.student_calls import CALL_MONITOR, Endless
 from p2pkit.harness.scenarios.student_code import Subject
 from p2pkit.harness.scenarios.student_errors import StudentError
 
@@ -30,13 +31,6 @@ EXCERPT_BYTES = 16
 
 Same = Callable[[Any, Any], object]
 """Takes a result and the expected value; returns whether the result is right."""
-
-
-class Witnessed(Finding, frozen=True):
-    """A failed finding, with the events that led to it."""
-
-    events: tuple[str, ...] = ()
-    seed: int | None = None
 
 
 def seen_in(source: OneNode | Run, finding: Finding) -> Finding:
@@ -208,6 +202,25 @@ def call_text(name: str, args: Iterable[object]) -> str:
     return f"{name}({', '.join(map(abridged, args))})"
 
 
+def result_of(subject: Subject, name: str, *args: Any) -> Any:
+    """Call a function, so that an error in it names the call."""
+    given = tuple(map(copy, args))  # the function may change them
+    try:
+        return subject.call(name, *args)
+    except StudentError as error:
+        name_call(error, call_text(name, given))
+        raise
+
+
+def name_call(error: StudentError, call: str) -> None:
+    """Add to an error the call that caused it; a stub fails whatever it is given."""
+    if type(error) is StudentError:
+        error.args = (f"{error}; the call was {call}",)
+    elif isinstance(error.__cause__, Endless):
+        error.args = (f"{error} The call was {call}",)
+        CALL_MONITOR.ended = str(error), error.own_lines  # later calls repeat it
+
+
 def calls_of(subject: Subject, name: str, cases: Iterable[Sequence[Any]]) -> list[Call]:
     """Call a function for each case: its arguments, and last the expected result."""
     calls = []
@@ -216,8 +229,7 @@ def calls_of(subject: Subject, name: str, cases: Iterable[Sequence[Any]]) -> lis
         try:
             calls.append(Call(name, given, subject.call(name, *args), expected))
         except StudentError as error:
-            if type(error) is StudentError:  # a stub fails whatever it is given
-                error.args = (f"{error}; the call was {call_text(name, given)}",)
+            name_call(error, call_text(name, given))
             raise
     return calls
 

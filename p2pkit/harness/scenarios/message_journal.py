@@ -26,6 +26,9 @@ from p2pkit.observe.frames import (
 MAX_SHOWN_BYTES = 24
 """Maximum length in bytes of a text field that is shown in full."""
 
+MAX_HEX_BYTES = 4
+"""How much of any other bytes field is shown, in hexadecimal."""
+
 MAX_SHOWN_ITEMS = 4
 
 Direction = Literal["sent", "heard", "lost"]
@@ -153,6 +156,11 @@ class Journal:
             self.entries.append(Entry(self.now(), node.name, name, way, message, data))
 
 
+def gap_line(count: int) -> str:
+    """Return the line of a log that stands for events that it leaves out."""
+    return f"... {count:,} more ..."
+
+
 def shown(message: Any, ids: IdFormat | None = None) -> str:
     """Format a message for display, with ids in hex and long values truncated."""
     if message is None:
@@ -177,8 +185,9 @@ def shown_value(
 ) -> str:
     """Format a value; with `ids`, a contact shows as its id."""
     if isinstance(value, bytes):
-        is_text = value.isascii() and len(value) <= MAX_SHOWN_BYTES
-        return repr(value) if is_text else value.hex()[:8]
+        if value.isascii() and len(value) <= MAX_SHOWN_BYTES:
+            return repr(value)
+        return value[:MAX_HEX_BYTES].hex() + "..." * (len(value) > MAX_HEX_BYTES)
     if isinstance(value, (list, tuple)):
         items = ", ".join(
             shown_value(element, ids, is_id=is_id) for element in value[:most]

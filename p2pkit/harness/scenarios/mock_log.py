@@ -1,17 +1,20 @@
 """The log of a node among mock neighbors: what a check did to it, and what it did."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from itertools import groupby
 from typing import Any, Literal, NamedTuple
 
 from p2pkit.core import Address
 from p2pkit.harness.scenarios.id_format import IdFormat
-from p2pkit.harness.scenarios.message_journal import shown, shown_value
+from p2pkit.harness.scenarios.message_journal import gap_line, shown, shown_value
 
 Kind = Literal["heard", "call", "query", "wait", "sent", "event", "refused"]
 """The check does the first four; a query is a call that only returned a value."""
 
 MAX_LISTED_INPUTS = 4
+
+MAX_EARLIER_REPORTS = 4
+"""How many of the node's events a log keeps from the part that it leaves out."""
 
 
 class LogEntry(NamedTuple):
@@ -63,6 +66,31 @@ def inputs_text(
     if len(texts) > MAX_LISTED_INPUTS:
         texts[:-MAX_LISTED_INPUTS] = ["earlier inputs"]
     return ", then ".join(texts)
+
+
+def excerpt(
+    entries: Sequence[LogEntry], most: int, *, has_start: bool
+) -> Iterator[LogEntry | str]:
+    """Yield the last entries, with a line for each gap: `most` items at most.
+
+    Also kept: with `has_start` the first entry, and the first events that the node
+    reported, which its periodic messages would crowd out.
+    """
+    if len(entries) <= most:
+        yield from entries
+        return
+    reports = [n for n, entry in enumerate(entries) if entry.kind == "event"]
+    kept = sorted({*reports[: min(MAX_EARLIER_REPORTS, most // 6)], *range(has_start)})
+    items: list[LogEntry | str] = []
+    start = 0
+    for index in kept:
+        if len(items) + len(entries) - index < most:  # the rest fits after a gap
+            break
+        items += [gap_line(index - start)] if index > start else []
+        items.append(entries[index])
+        start = index + 1
+    tail = len(entries) - max(0, most - len(items) - 1)
+    yield from (*items, gap_line(tail - start), *entries[tail:])
 
 
 def told(entries: Sequence[LogEntry]) -> list[LogEntry]:

@@ -27,7 +27,7 @@ from p2pkit.core.tasks import end_step
 from p2pkit.harness.scenarios.base_class import has_derived_spec
 from p2pkit.harness.scenarios.id_format import id_format_of
 from p2pkit.harness.scenarios.message_journal import shown
-from p2pkit.harness.scenarios.mock_log import LogEntry, line_of, told
+from p2pkit.harness.scenarios.mock_log import LogEntry, excerpt, line_of, told
 from p2pkit.harness.scenarios.plain_values import as_returned
 from p2pkit.harness.scenarios.playback import MAX_MESSAGES, Playback, mark_of
 from p2pkit.harness.scenarios.runner import COLLECTORS
@@ -211,6 +211,9 @@ class OneNode:
             end_step(self.node)
         except RemoteProtocolError as error:
             self.ctx.log.append(LogEntry(self.ctx.now_s, "refused", error.reason))
+        except StudentError as error:
+            error.after(self.last_events())
+            raise
         return self.take()
 
     def _with_tid(self, sender: Address, message: Any) -> Any:
@@ -238,8 +241,12 @@ class OneNode:
         log = self.ctx.log
         log.append(call := LogEntry(self.ctx.now_s, "call", (verb, args)))
         self._events_before_call = len(self.ctx.events)
-        result = self._result = getattr(self.node, verb)(*args)
-        end_step(self.node)
+        try:
+            result = self._result = getattr(self.node, verb)(*args)
+            end_step(self.node)
+        except StudentError as error:
+            error.after(self.last_events())
+            raise
         if result is not None and log[-1] is call:
             log[-1] = call._replace(kind="query")
         return result
@@ -265,7 +272,11 @@ class OneNode:
     def wait(self, seconds: float) -> Sent:
         """Advance the clock; return what the node sends meanwhile."""
         self.ctx.log.append(LogEntry(self.ctx.now_s, "wait", seconds))
-        self.ctx.ring_until(self.ctx.now_s + seconds, self.MAX_TIMER_CALLS)
+        try:
+            self.ctx.ring_until(self.ctx.now_s + seconds, self.MAX_TIMER_CALLS)
+        except StudentError as error:
+            error.after(self.last_events())
+            raise
         return self.take()
 
     def take(self) -> Sent:
@@ -287,7 +298,7 @@ class OneNode:
                 f"a peer drops the {type(reply).__name__} that you pass to ctx.send: "
                 "let receive return it"
             )
-            raise StudentError(reason)
+            raise StudentError(reason).after(self.last_events())
         return said
 
     def name_of(self, address: Address) -> str:
@@ -301,16 +312,16 @@ class OneNode:
     @property
     def story(self) -> list[str]:
         """All that has happened, as text."""
-        return self._lines(told(self.ctx.log))
+        return [line_of(x, self.name_of, self._ids) for x in told(self.ctx.log)]
 
     def last_events(self, most: int = 24) -> tuple[str, ...]:
         """Return the most recent events, as text."""
         whole = told(self.ctx.log[self._case_start :])
         entries = [entry for entry in whole if not self._is_unlisted(entry)]
-        lines = self._lines(entries[-most:])
-        if self._case_start and len(entries) > most:  # keep what began the case
-            gap = f"... {len(entries) - most + 1} more ..."
-            lines[:2] = [*self._lines(entries[:1]), gap]
+        lines = [
+            item if isinstance(item, str) else line_of(item, self.name_of, self._ids)
+            for item in excerpt(entries, most, has_start=self._case_start > 0)
+        ]
         if len(entries) < len(whole):
             kinds = " or ".join(kind.__name__ for kind in self._unlisted)
             lines.append(f"Not listed: each {kinds} that the node sent.")
@@ -387,9 +398,6 @@ class OneNode:
                 return next((arg for arg in args if type(arg) is int), None)
             return getattr(entry.value, "key", getattr(entry.value, "target", None))
         return None
-
-    def _lines(self, entries: Iterable[LogEntry]) -> list[str]:
-        return [line_of(entry, self.name_of, self._ids) for entry in entries]
 
 
 def listed(said: Iterable[Said], node: OneNode) -> str:

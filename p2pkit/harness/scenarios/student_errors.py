@@ -1,25 +1,43 @@
 """Errors in a student's code, reported with only the student's own traceback lines."""
 
 import traceback
-from pathlib import Path
+from typing import Self
 
 from p2pkit.core import (
     LabError,
 )
 from p2pkit.core.error_reports import message_of
+from p2pkit.introspection.user_code import is_in_library_folder
 
-PACKAGE_DIR = Path(__file__).parents[2]
 MAX_FRAMES = 6
 MAX_TEXT = 300
 
 
-class StudentError(LabError):
+class CheckStopped(LabError):
+    """An error that ends a check, with the events that led to it, as in `Verdict`."""
+
+    events: tuple[str, ...] = ()
+    seed: int | None = None
+    can_trace = True
+
+    def after(
+        self, events: tuple[str, ...], seed: int | None = None, can_trace: bool = True
+    ) -> Self:
+        """Attach the events, and return this error."""
+        if not isinstance(self, NotWritten):  # a stub fails whatever it is given
+            self.events = events
+            self.seed = seed
+            self.can_trace = can_trace
+        return self
+
+
+class StudentError(CheckStopped):
     """The code under test raised an error.
 
     Attributes
     ----------
     own_lines : str
-        The student's traceback lines, most recent last, without p2pkit's frames.
+        The student's traceback lines, most recent last, without any library's.
     """
 
     def __init__(self, sentence: str, own_lines: str = "") -> None:
@@ -49,15 +67,11 @@ def named(error: BaseException) -> str:
 
 
 def own_lines(error: BaseException) -> str:
-    """Format the traceback frames outside p2pkit, most recent last."""
+    """Format the traceback frames outside p2pkit and libraries, most recent last."""
     if isinstance(error, SyntaxError):
         return ""
     frames = traceback.extract_tb(error.__traceback__)
-    theirs = [
-        frame
-        for frame in frames
-        if not Path(frame.filename).is_relative_to(PACKAGE_DIR)
-    ]
+    theirs = [frame for frame in frames if not is_in_library_folder(frame.filename)]
     return "\n".join(
         f"in {frame.name}, line {frame.lineno}: {frame.line or ''}".rstrip()
         for frame in theirs[-MAX_FRAMES:]
