@@ -49,7 +49,7 @@ class CheckReport:
     note: str = ""  # errors of the student's cells, shown before the findings
 
     def __repr__(self) -> str:
-        return "\n".join(self.lines())
+        return "\n".join(line.replace("\n", "\n       ") for line in self.lines())
 
     def lines(self) -> Iterator[str]:
         """Yield the verdict as lines of text."""
@@ -182,13 +182,13 @@ def _is_blank(picture: Picture) -> bool:
 
 
 def _with_period(text: str) -> str:
-    """Return the text with a final period, unless it ends in punctuation."""
-    return text if text.endswith((".", "?", "!")) else f"{text}."
+    """Return the text with a final period, unless it ends in punctuation or a list."""
+    return text if text.endswith((".", "?", "!")) or "\n" in text else f"{text}."
 
 
 def text_html(text: str) -> str:
-    """Return text as escaped HTML, with backticked spans as code."""
-    return re.sub(r"`([^`]+)`", r"<code>\1</code>", escape(text))
+    """Return text as escaped HTML, with its lines, and backticked spans as code."""
+    return re.sub(r"`([^`]+)`", r"<code>\1</code>", escape(text)).replace("\n", "<br>")
 
 
 def _mark_html(mark: str) -> str:
