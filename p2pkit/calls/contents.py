@@ -14,6 +14,9 @@ from p2pkit.core.operations import is_miss
 SAMPLE = slice(-160, -128)
 """The bytes that stand for a message of which the log has only the beginning."""
 
+MIN_PART_BYTES = 3
+"""A shorter text, such as "no", could occur inside a result by chance."""
+
 
 class Contents:
     """The values in an operation's messages.
@@ -48,6 +51,15 @@ class Contents:
         """Return its fields as text, since the == of an array gives no truth value."""
         return {name: repr(value) for name, value in self.fields(message).items()}
 
+    def outline(self, message: LoggedMessage, ignored: tuple[type, ...] = ()) -> str:
+        """Return it as text, without its numbers and values of the `ignored` types."""
+        fields = {
+            name: value
+            for name, value in self.fields(message).items()
+            if isinstance(value, bool) or not isinstance(value, (int, float, *ignored))
+        }
+        return f"{message.sent.kind}{fields}"
+
     def values(self, message: LoggedMessage) -> set[bytes | float]:
         """Return the texts and numbers in its fields."""
         return set(values_in([*self.fields(message).values()]))
@@ -68,6 +80,30 @@ class Contents:
             is_miss(x) or (isinstance(x, str | bytes) and not x) for x in fields
         )
         return is_empty and not (self.news(message) or any(x is True for x in fields))
+
+
+class Parts:
+    """Finds the texts and numbers of a result, and the pieces of its texts."""
+
+    def __init__(self, result: object) -> None:
+        values = list(values_in(result))
+        self._values = set(values)
+        self._text = b"\0".join(value for value in values if isinstance(value, bytes))
+        self._position = 0  # blocks mostly come in order, so a search starts here
+
+    def among(self, values: set[bytes | float]) -> frozenset[bytes | float]:
+        """Return those of the values that are in the result."""
+        return frozenset(x for x in values if x in self._values or self._is_piece(x))
+
+    def _is_piece(self, value: bytes | float) -> bool:
+        if not isinstance(value, bytes) or len(value) < MIN_PART_BYTES:
+            return False
+        position = self._text.find(value, self._position)
+        if position < 0:
+            position = self._text.find(value, 0, self._position + len(value))
+        if position >= 0:
+            self._position = position
+        return position >= 0
 
 
 def values_in(value: object) -> Iterator[bytes | float]:

@@ -3,7 +3,7 @@
 One rule serves the sentence, the green route and the table of calls. The result is in
 
 1. the answers that hold the returned value, or parts of it;
-2. else the last answer, if the caller asked in turn and stopped there;
+2. else the last answer, if the caller asked in turn and stopped at something new;
 3. else the answers that the class declares useful, as with a flood's hits.
 
 Else its source is unknown. ``result_sources.py`` follows an answer back through relays.
@@ -11,8 +11,10 @@ Else its source is unknown. ``result_sources.py`` follows an answer back through
 
 from typing import TYPE_CHECKING
 
+from msgspec import Struct
+
 from p2pkit.calls.call_log import CallLog
-from p2pkit.calls.contents import Contents, values_in
+from p2pkit.calls.contents import Contents, Parts
 from p2pkit.calls.joined_log import LoggedMessage, cause_of
 from p2pkit.calls.result_sources import ResultSources, has_arrived_before
 from p2pkit.calls.summary import CallMessage, CallSummary
@@ -151,12 +153,15 @@ class Result:
             return []  # a key that the caller has made, or an action's miss
         answers = self._to_last_question(answers)
         answers = [x for x in answers if not self._contents.is_blank(x)] or answers
-        if holders := self._with_parts(answers):
-            return holders
+        return self._with_parts(answers) or self._by_order_or_declaration(answers)
+
+    def _by_order_or_declaration(self, answers: Answers) -> Answers:
+        """Return those that brought a result which shows nothing of their contents."""
         if self._is_lookup:  # it may have rejected the earlier ones
             return [answer for answer in answers if answer is self._last]
         if self._is_in_turn(answers):
-            return answers[-1:]
+            return answers[-1:] if self._is_last_new(answers) else []
+        is_useful = answers[0].sent.is_useful
         return answers if is_useful and self._are_alike(answers) else []
 
     def _with_value(self, answers: Answers) -> Answers:
@@ -190,22 +195,20 @@ class Result:
         value = self._value
         if self._operation.is_action:
             return []
-        values = set(values_in(value))
-        texts = [text for text in values if isinstance(text, bytes)]
-
-        def is_part(part: bytes | float) -> bool:
-            if part in values or not isinstance(part, bytes):
-                return part in values
-            return any(part in text for text in texts)
-
-        if not any(is_part(part) for x in answers for part in self._contents.news(x)):
+        whole = Parts(value)
+        parts = {x: whole.among(self._contents.values(x)) for x in answers}
+        if not any(parts[x] & self._contents.news(x) for x in answers):
             return []
-        parts = {x: set(filter(is_part, self._contents.values(x))) for x in answers}
         if isinstance(value, list | set | frozenset) and answers[0].sent.is_useful:
             return [answer for answer in answers if parts[answer]]
         # A miss may share a name or a version with the answer that has more.
-        distinct = {frozenset(shared) for shared in parts.values()}
-        holders = [x for x in answers if not any(parts[x] < more for more in distinct)]
+        sizes = set(map(len, parts.values()))
+        larger = {n: {x for x in parts.values() if len(x) > n} for n in sizes}
+        holders = [
+            answer
+            for answer, shared in parts.items()
+            if not any(shared < more for more in larger[len(shared)])
+        ]
         # Blocks are a result only once the last has come, so that one counts first.
         is_joined = (
             isinstance(value, str | bytes) and parts[holders[0]] != parts[holders[-1]]
@@ -227,16 +230,25 @@ class Result:
         is_awaited = all(has_arrived_before(answer, request.sent) for answer in earlier)
         return is_awaited and not has_asked_on
 
+    def _is_last_new(self, answers: Answers) -> bool:
+        """Return whether no other peer had answered as the last did, but for numbers.
+
+        If one had, the caller may have run out of peers, or added up their answers.
+        """
+        *earlier, final = answers
+        others = (answer for answer in earlier if answer.source != final.source)
+        return self._contents.outline(final) not in map(self._contents.outline, others)
+
     def _are_alike(self, answers: Answers) -> bool:
-        """Return whether replies fill the same fields; if not, some may be misses."""
-        missing = {
-            frozenset(
-                name for name, x in self._contents.fields(reply).items() if x is None
-            )
-            for reply in answers
-            if reply.sent.is_reply
-        }
-        return len(missing) <= 1
+        """Return whether useful replies differ only in data; else some may be misses.
+
+        A text may be a status, unless the class has declared other replies not useful.
+        """
+        data: tuple[type, ...] = bytes, list, tuple, dict, Struct
+        if any(x.sent.is_reply and not x.sent.is_useful for x in self._by_logged):
+            data += (str,)
+        replies = (answer for answer in answers if answer.sent.is_reply)
+        return len({self._contents.outline(reply, data) for reply in replies}) <= 1
 
     def _hops_without_route(self) -> int | None:
         """Return 0 if the caller had the result, or the hops to a returned peer."""

@@ -160,10 +160,7 @@ def test_a_key_chooses_only_the_layout():
     plain, annotated = (summary.sentence.split(maxsplit=2)[2] for summary in summaries)
     assert [summary.key for summary in summaries] == [None, 7]
     assert plain == annotated
-    assert plain == (
-        "reached 5 of 5 others in 5 hops; "
-        "it returned 4000 from n05 (hop 5) after 100 ms."
-    )
+    assert plain == "reached 5 of 5 others in 5 hops; it returned 4000 after 100 ms."
 
 
 class Echo(Protocol):
