@@ -306,7 +306,7 @@ def test_an_anonymous_override_does_not_pass_to_a_resubmission(term: Term) -> No
     term.write("sheet.csv", sheet.replace("Thursday, 5 Nov", "Wednesday, 2 Dec"))
     files = {f"Ada Li_32_assignsubmission_file/{LAB}.ipynb": notebook(90)}
 
-    said = term.grade(term.download("new.zip", files, day=3))
+    said = term.grade(term.download("new.zip", files, 3, datetime(2026, 12, 2, 10)))
 
     assert term.points()["ada"] != 5
     assert "not applied: the override (points 5)" in said

@@ -72,6 +72,14 @@ class Attempt(msgspec.Struct, frozen=True):
         return self.sightings[-1].label
 
     @property
+    def submitter(self) -> tuple[str, str, bool, str]:
+        """Who sent it to which lab; on Moodle, a name can change but not a number."""
+        platform, text, _, number = self.label[:4]
+        is_numbered = platform == "moodle" and bool(number)
+        is_person = is_numbered and self.is_own  # a group's id may be the same number
+        return self.lab, platform, is_person, number if is_numbered else text
+
+    @property
     def path(self) -> Path:
         return Path(self.sightings[-1].path)
 

@@ -237,11 +237,11 @@ class Chooser:
         for attempt in standing:
             accepted = self.assignments.accepted(attempt)
             is_apart = not accepted and not _is_numbered(attempt)
-            key = attempt.lab, attempt.label.platform, attempt.label.text, is_apart
+            key = attempt.submitter, is_apart
             sightings = accepted or attempt.sightings
             by_submitter[key].append(structs.replace(attempt, sightings=sightings))
-        for (_, platform, _, _), attempts in by_submitter.items():
-            if platform == "moodle":
+        for attempts in by_submitter.values():
+            if attempts[0].label.platform == "moodle":
                 paired = [*map(self.worksheets.paired, attempts)]
                 uploads = self.worksheets.uploads(paired)
             else:

@@ -316,7 +316,9 @@ class Collection:
             holds=tuple(sorted({attempt.lab for attempt in attempts})),
         )
         copies = download, self.downloads.get(id_, download)
-        self.downloads[id_] = min(copies, key=lambda download: download.time_s)
+        # Moodle's new download is the same zip if students have only clicked on Submit.
+        pick = max if attempts[0].label.platform == "moodle" else min
+        self.downloads[id_] = pick(copies, key=lambda download: download.time_s)
         for attempt in attempts:
             sighting = structs.replace(attempt.sightings[0], download=id_)
             yield structs.replace(attempt, sightings=(sighting,))

@@ -44,16 +44,18 @@ class ServerClock:
             for zone in ("", "UTC", stated)
         }
         leads_s = (-delay_s - 59 - SAVING_S for *_, delay_s in self._delays[""])
-        offsets_h = sorted({ceil(lead_s / 900) / 4 for lead_s in leads_s})
+        offsets_h = sorted({ceil(s / 900) / 4 for s in leads_s if abs(s) < 24 * 3600})
         # Chance explains a few agreements with some offset, but not with a usual zone.
-        needed = {("", offset_h): 4 for offset_h in offsets_h if abs(offset_h) < 24}
+        needed: dict[tuple[str, float], int] = {
+            ("", offset_h): 4 for offset_h in offsets_h
+        }
         needed |= {("", 0): 1, ("UTC", 0): 2}
         best = max(needed, key=lambda clock: (self._support(*clock), -needed[clock]))
         is_shown = self._support(*best) >= needed[best]
-        self._zone, self._offset_h = best if is_shown and not stated else (stated, 0)
-        is_known = (
-            self._support(self._zone, self._offset_h) >= 0 if is_shown else stated
-        )
+        clock: tuple[str, float] = best if is_shown and not stated else (stated, 0)
+        self._zone, self._offset_h = clock
+        is_refuted = self._support(*clock) < 0
+        is_known = not is_refuted if is_shown else bool(stated)
         self.question = "" if is_known else QUESTION.format(max(offsets_h, default=0))
 
     def likely(self, dated: str) -> float:

@@ -68,9 +68,9 @@ class Upload(NamedTuple):
             return True
         if other.time.latest < self.time.earliest:
             return False
-        label = self.attempt.label  # only Moodle dates a file by its upload
-        is_dated = label.platform == "moodle" and label.text == other.attempt.label.text
-        return is_dated and 0 < self.date < other.date
+        is_dated = self.attempt.label.platform == "moodle"  # by the upload
+        is_same_submitter = self.attempt.submitter == other.attempt.submitter
+        return is_dated and is_same_submitter and 0 < self.date < other.date
 
 
 def named_uploads(attempt: Attempt, settings: Settings) -> Iterator[Upload]:

@@ -15,7 +15,6 @@ worksheet's file can show that the worksheet is not the older one.
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from math import inf
-from pathlib import Path
 from typing import NamedTuple
 
 from msgspec import structs
@@ -46,8 +45,9 @@ REOPENED_SINCE = (
 )
 
 OLD_WORKSHEET = (
-    "the file is newer than its time in the worksheet; download the worksheet again "
-    "(if you edited or unpacked the zip, state its time with --downloaded)"
+    "the file is newer than its time in the worksheet; download the worksheet again. "
+    "If you edited or unpacked the zip, state its time with --downloaded; if neither "
+    "helps, check server_timezone"
 )
 
 LATER_ACTION = (
@@ -126,12 +126,12 @@ class Worksheets:
         }
         files = defaultdict(list)  # by download
         labs = defaultdict(list)
-        self._sightings = defaultdict(list)  # by lab and submitter, with her spares
+        self._sightings = defaultdict(list)  # by submitter, with her spares
         for attempt in _from_moodle(attempts):
             for seen in self.paired(attempt).sightings:
                 files[seen.download].append(seen)
                 labs[attempt.lab].append(seen)
-                self._sightings[attempt.lab, attempt.label.text].append(seen)
+                self._sightings[attempt.submitter].append(seen)
         ids = files.keys() & downloads.keys()
         self._packed = {id_: self._packed_s(downloads[id_], files[id_]) for id_ in ids}
         self._newest = {id_: max(seen.dated for seen in files[id_]) for id_ in ids}
@@ -144,7 +144,7 @@ class Worksheets:
     def paired(self, attempt: Attempt) -> Attempt:
         """Return an attempt with today's worksheet's time, for the ledger to keep."""
         when = self._listed_today(attempt)
-        path = self._path(attempt.lab)
+        path = self.settings.lab(attempt.lab).gradebook or self.settings.roster
         if not (when and path and parse_time(when)):
             return attempt
         status = self.register.status_of(attempt.label, attempt.students, attempt.lab)
@@ -227,7 +227,7 @@ class Worksheets:
         """Return a submitter's times in all worksheets so far, oldest first."""
         times = {
             _Listed(at, seen.status, seen.worksheet_s or inf)
-            for seen in self._sightings[attempt.lab, attempt.label.text]
+            for seen in self._sightings[attempt.submitter]
             if (at := unix_time(seen.when, self.settings))
             and not REOPENED.match(seen.status)
         }
@@ -276,9 +276,6 @@ class Worksheets:
         if newest - min(dates) > PACKING_S or not is_class:
             return 0.0
         return download.time_s if download.is_stated else min(newest, download.time_s)
-
-    def _path(self, slug: str) -> Path | None:
-        return self.settings.lab(slug).gradebook or self.settings.roster
 
     def _listed_today(self, attempt: Attempt) -> str | None:
         """Return the time in today's worksheet; see `Register.time_of`."""

@@ -144,13 +144,40 @@ def test_a_late_click_after_the_newest_upload_is_asked_about(term, step):
     assert not decisions(term)
 
 
-def test_a_new_download_with_the_same_files_settles_a_later_click(term):
+@pytest.mark.parametrize("others", [[], ["first.zip"]])
+def test_a_new_download_with_the_same_files_settles_a_later_click(term, others):
     uploads = {"ada": "03 20:00", "ben": "03 10:00"}
     worksheet(term, ada="05 09:00", ben="03 10:00")
     term.grade(saved(download(**uploads), "04 09:00"))
     assert "grade a new download" in decisions(term)[0]
-    term.grade(download(**uploads))
+    shutil.move("lab.zip", "first.zip")
+    term.grade(download(**uploads), *others)
     assert term.points() == {"ada": 90, "ben": 90}
+
+
+def test_a_change_of_the_clocks_is_settled_by_the_servers_zone(term):
+    term.write(
+        "course.toml", settings := SETTINGS.replace("11-05T23:59", "11-01T12:00")
+    )
+    uploads = {"ada": "01 00:10", "ben": "01 00:20", "cem": "01 11:30"}
+    worksheet(term, **uploads)
+    term.grade(download(ZoneInfo("Pacific/Honolulu"), **uploads))
+    (line,) = decisions(term)
+    assert "server_timezone" in line
+
+    term.write("course.toml", f'server_timezone = "Pacific/Honolulu"\n{settings}')
+    term.grade()
+    assert term.points() == dict.fromkeys(STUDENTS, 90)
+
+
+def test_a_resubmission_under_a_new_name_is_the_later_one(term):
+    worksheet(term, ada="04 10:00", ben="04 11:00")
+    term.grade(download(ada="04 10:00", ben="04 11:00"))
+    worksheet(term, ada="07 10:00", ben="04 11:00")
+    term.write("sheet.csv", term.read("sheet.csv", ".").replace("ada Li", "ada Wu"))
+    files = {f"{moodle_prefix('ada Wu', 0)}/{SLUG}.ipynb": notebook(100)}
+    term.grade(term.download("new.zip", files, uploaded=at("07 10:00")))
+    assert term.points() == {"ada": 80, "ben": 90}
 
 
 def test_an_unknown_zone_is_asked_for_once(term):
