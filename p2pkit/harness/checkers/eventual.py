@@ -4,7 +4,7 @@ Each takes the calls of a history. Reads may lag while faults last; the *final* 
 which begin at `settled_s` or later, must show every acknowledged update.
 """
 
-from collections.abc import Hashable, Iterable, Sequence
+from collections.abc import Hashable, Iterable, Mapping, Sequence
 from math import inf
 from operator import attrgetter
 from typing import Any
@@ -12,18 +12,27 @@ from typing import Any
 import msgspec
 
 from p2pkit.core import brief
+from p2pkit.harness.checkers.counterexamples import in_time_order, listing
 from p2pkit.observe.calls import Call
 from p2pkit.observe.values import frozen
 from p2pkit.observe.verdict import Verdict
 
 
-def violation(claim: str, right: int, total: int, what: str, *calls: Call) -> Verdict:
-    """Return a failed verdict whose counterexample is `calls`."""
+def violation(
+    claim: str,
+    right: int,
+    total: int,
+    what: str,
+    *calls: Call,
+    sources: Iterable[Call] = (),
+    labels: Mapping[int, str] = {},
+) -> Verdict:
+    """Return a failed verdict whose counterexample is `calls`, with what they saw."""
     ends_s = (call.ended_s if call.ended_s < inf else call.began_s for call in calls)
-    detail = "\n  ".join([what, *map(str, calls)])
     cause_s = min(max(0.0, call.began_s) for call in calls)
-    evidence = {"calls": list(calls), "at_s": max(ends_s), "cause_s": cause_s}
-    return Verdict(claim, right, total, detail, evidence)
+    every = in_time_order([*sources, *calls])
+    evidence = {"calls": every, "at_s": max(ends_s), "cause_s": cause_s}
+    return Verdict(claim, right, total, listing(what, every, labels), evidence)
 
 
 def successful_calls(calls: Iterable[Call], verb: str) -> list[Call]:
@@ -83,8 +92,8 @@ def set_keeps_elements(calls: Sequence[Call], add: str, settled_s: float) -> Ver
             f"{len(missing):,} values are missing from a final read: "
             f"{brief(missing)}. The first is {brief(first)}:"
         )
-        proof = {id(call): call for call in (adds[first], due[first], lost[first])}
-        return violation(claim, len(due) - len(lost), len(due), what, *proof.values())
+        proof = adds[first], due[first], lost[first]
+        return violation(claim, len(due) - len(lost), len(due), what, *proof)
     if gap := _missing_final_read(calls, settled_s):
         return Verdict(claim, 0, 0, gap)
     return Verdict(claim, len(due), len(due), "" if due else "No value was added.")
@@ -134,7 +143,9 @@ def counter_adds_up(calls: Sequence[Call], settled_s: float) -> Verdict:
             f"{allowed if len(possible) > 1 else ''}, but the final reads are "
             f"{brief([read.result for read in reads])}:"
         )
-        return violation(claim, len(reads) - len(wrong), len(reads), what, wrong[0])
+        adds = (x for x in calls if x.verb == "add" and x.outcome != "failed")
+        right = len(reads) - len(wrong)
+        return violation(claim, right, len(reads), what, wrong[0], sources=adds)
     if gap := _missing_final_read(calls, settled_s):
         return Verdict(claim, 0, 0, gap)
     if not any(deltas):

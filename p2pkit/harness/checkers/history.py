@@ -20,6 +20,7 @@ from typing import Any, cast
 
 from p2pkit.core import LabError, RequestTimeout
 from p2pkit.core.plain_data import ACTIVE, NOT_COPIED
+from p2pkit.harness.checkers.counterexamples import in_time_order, listing
 from p2pkit.harness.checkers.linearize import Undecided
 from p2pkit.harness.checkers.models import Key, Model, Register, Single
 from p2pkit.harness.checkers.none_results import only_returns_none
@@ -190,10 +191,9 @@ def _check_per_key(
             except Undecided as error:
                 undecided.append(str(error))
         if witnesses:
-            shortest = min(witnesses, key=len)
-            ends_s = (call.ended_s for call in shortest if call.outcome == "ok")
-            evidence |= {"calls": shortest, "at_s": max(ends_s, default=inf)}
-            detail = f"Counterexample: {'; '.join(dict.fromkeys(map(str, shortest)))}"
+            shortest = in_time_order(min(witnesses, key=len), calls)
+            evidence |= {"calls": shortest, "at_s": _evident_s(model, shortest)}
+            detail = listing("Counterexample:", shortest)
             right = len(parts) - len(witnesses) - len(undecided)
             return Verdict(name, right, len(parts), detail, evidence)
         if undecided or not is_tested:
@@ -207,6 +207,13 @@ def _check_per_key(
         return Verdict(name, len(parts), len(parts), "", evidence)
 
     return _with_required_methods(model, claim)
+
+
+def _evident_s(model: Single, calls: list[Call]) -> float:
+    """Return when a counterexample is complete; a write may still be in progress."""
+    write = model.write if isinstance(model, Register) else None
+    ends_s = [x.ended_s for x in calls if x.outcome == "ok" and x.verb != write]
+    return max(calls[-1].began_s, *ends_s) if ends_s else inf
 
 
 def _reads_and_writes(model: Single, calls: list[Call]) -> bool:

@@ -25,9 +25,6 @@ MAX_WORK = 600_000
 FEW_UNKNOWN = 4
 """Up to this many unknown calls, the exact search is fast."""
 
-MAX_WITNESS = 9
-"""Maximum number of calls in the counterexample of a search."""
-
 Instant = tuple[float, float]
 """A timestamp, and the sequence number that breaks ties."""
 
@@ -82,32 +79,45 @@ class Action(NamedTuple):
     cost: int = 1  # of trying it as an unknown call, in steps of the model
 
 
-def search(actions: Sequence[Action], first: Any, key: Hashable) -> list[Call]:
+class Impasse(NamedTuple):
+    """The calls up to the first completion that no order gets past."""
+
+    stuck: Call  # the call that completes there
+    before: list[Call]  # those that completed earlier, in that order
+    updates: list[Call]  # those that changed the state in some order, completed or not
+
+
+def search(
+    actions: Sequence[Action], first: Any, key: Hashable, effort: float = 1.0
+) -> Impasse | None:
     """Search depth-first for a linearization that starts in the state `first`.
 
-    Returns nothing if there is one, else the call that no order gets past, after the
-    calls just before it. `actions` are in order of invocation; one with an unknown
-    outcome may be placed anywhere after its invocation, or left out.
+    Returns None if there is one. `actions` are in order of invocation; one with an
+    unknown outcome may be placed anywhere after its invocation, or left out.
 
-    Raises `Undecided` after `MAX_STATES` states, or `MAX_WORK`.
+    Raises `Undecided` after the fraction `effort` of `MAX_STATES`, or of `MAX_WORK`.
     """
+    max_states = MAX_STATES * effort
+    max_work = MAX_WORK * effort
     order = _PartialOrder(actions)
-    if len(order.unknown) > FEW_UNKNOWN:
+    if len(order.unknown) > FEW_UNKNOWN and effort == 1:
         for penalty in (1, 0):
             if _finds_greedily(order, first, key, penalty):
-                return []
+                return None
     required = order.required
     order.work = 0
     # A state reached with fewer unknown calls subsumes one reached with more.
     seen: dict[tuple[int, Hashable], list[int]] = {(0, key): [0]}
-    stack = [(0, order.successors(0, first))]
-    furthest = 0
+    stack = [(0, key, order.successors(0, first))]
+    updates = 0
     states = 0
     while stack:
-        done, successors = stack[-1]
+        done, key, successors = stack[-1]
         if done & required == required:
-            return []
+            return None
         for after, state, state_key in successors:
+            if state_key != key:
+                updates |= after ^ done
             completed = after & required
             unknown = after & ~required
             known = seen.setdefault((completed, state_key), [])
@@ -115,31 +125,39 @@ def search(actions: Sequence[Action], first: Any, key: Hashable) -> list[Call]:
             if known and any(not earlier & ~unknown for earlier in known):
                 continue
             known.append(unknown)
-            stack.append((after, order.successors(after, state)))
-            if completed.bit_count() > furthest.bit_count():
-                furthest = completed
+            stack.append((after, state_key, order.successors(after, state)))
             states += 1
             break
         else:
             stack.pop()
-        if states > MAX_STATES or order.work > MAX_WORK:
+        if states > max_states or order.work > max_work:
             reason = (
                 f"The search gave up after {min(states, MAX_STATES):,} states: make "
                 "fewer concurrent calls, or split the history with key=. A call with "
                 "an unknown outcome is concurrent with all later ones."
             )
             raise Undecided(reason)
-    left = (
-        action.interval
-        for index, action in enumerate(actions)
-        if not furthest >> index & 1
+    return _impasse(actions, (completed for completed, _ in seen), updates)
+
+
+def _impasse(
+    actions: Sequence[Action], reached: Iterable[int], updates: int
+) -> Impasse:
+    """Return where a search failed, given the sets of calls that its orders placed."""
+    spans = [action.interval for action in actions]
+    required = (index for index, span in enumerate(spans) if span.call.outcome == "ok")
+    by_end = sorted(required, key=lambda index: spans[index].end)
+    passed = 0
+    due = 1 << by_end[0]
+    for done in reached:
+        while done & due == due:
+            passed += 1
+            due |= 1 << by_end[passed]
+    return Impasse(
+        spans[by_end[passed]].call,
+        [spans[index].call for index in by_end[:passed]],
+        [span.call for index, span in enumerate(spans) if updates >> index & 1],
     )
-    stuck = min(left, key=lambda interval: interval.end)
-    before = [
-        action.interval for action in actions if action.interval.begin <= stuck.end
-    ]
-    calls = [interval.call for interval in before if interval is not stuck]
-    return [*calls, stuck.call][-MAX_WITNESS:]
 
 
 def _finds_greedily(

@@ -160,10 +160,12 @@ class _Logs:
         self.calls = calls
         self.sends = successful_calls(calls, "send")
         self.polls = successful_calls(calls, "poll")
+        # By key and message: its send, whatever the outcome
+        self.attempts = {frozen(x.args): x for x in calls if x.verb == "send"}
         # By key and offset: the message, and the first call that showed it
         self.entries: dict[tuple[str, int], tuple[Hashable, Call]] = {}
         self.offset_of: dict[tuple[str, Hashable], int] = {}  # by key and message
-        self.conflicts: list[tuple[str, Call, Call]] = []
+        self.conflicts: list[tuple[str, *tuple[Call, ...]]] = []
         for send in self.sends:
             self._add_entry(send.args[0], send.result, send.args[1], send)
         for poll in self.polls:
@@ -183,13 +185,19 @@ class _Logs:
                 f"Inconsistent offsets: offset {offset} of {key!r} holds both "
                 f"{brief(other)} and {brief(value)}:"
             )
-            self.conflicts.append((what, shown_by, call))
+            sends = self._sends_of(key, other, message)
+            self.conflicts.append((what, shown_by, call, *sends))
         elif place != offset:
             what = (
                 f"Duplicate: message {brief(value)} of {key!r} is at the offsets "
                 f"{place} and {offset}:"
             )
-            self.conflicts.append((what, self.entries[key, place][1], call))
+            sends = self._sends_of(key, message)
+            self.conflicts.append((what, self.entries[key, place][1], call, *sends))
+
+    def _sends_of(self, key: str, *messages: Hashable) -> list[Call]:
+        sends = (self.attempts.get((key, message)) for message in messages)
+        return [send for send in sends if send]
 
     def _offset_between(self, key: str, after: float, before: int) -> int | None:
         """Return the first known offset strictly between two others."""
@@ -201,9 +209,8 @@ class _Logs:
 
     def unsent(self) -> Anomalies:
         """Find polled messages that were never sent, or whose send was refused."""
-        sends = {frozen(call.args): call for call in self.calls if call.verb == "send"}
         for (key, _), (message, call) in self.entries.items():
-            send = sends.get((key, message))
+            send = self.attempts.get((key, message))
             if send is None:
                 yield f"No client sent the message {brief(message)} to {key!r}:", call
             elif send.outcome == "failed":

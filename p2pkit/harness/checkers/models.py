@@ -22,8 +22,14 @@ from typing import Any, NamedTuple, Protocol
 
 from msgspec.structs import asdict, replace
 
+from p2pkit.harness.checkers.counterexamples import (
+    SHRINKING_EFFORT,
+    fewest,
+    shrunk,
+)
 from p2pkit.harness.checkers.linearize import (
     Action,
+    Impasse,
     Interval,
     Undecided,
     intervals,
@@ -165,23 +171,42 @@ class Model(NamedTuple):
     def unexplained(self, calls: list[Call]) -> list[Call]:
         """Return a counterexample to linearizability; empty if there is none.
 
-        Raises `Undecided` if there are too many orders to try.
+        It has the calls that change the state up to the violation, and the reads that
+        the violation needs. Raises `Undecided` if there are too many orders to try.
         """
+        impasse = self._impasse(calls, 1.0)
+        if impasse is None:
+            return []
+
+        def sources(call: Call) -> list[Call]:
+            return impasse.updates if call is impasse.stuck else []
+
+        def is_violation(some: list[Call]) -> bool:
+            # With fewer reads, `step` may meet a state that it was not written for.
+            with suppress(Exception):
+                return self._impasse(some, SHRINKING_EFFORT) is not None
+            return False
+
+        return shrunk(impasse, calls, sources, is_violation)
+
+    def _impasse(self, calls: list[Call], effort: float) -> Impasse | None:
         unobserved: list[Call] = []
-        witness = self._search(calls, unobserved)
-        if not (witness and unobserved):
-            return witness
+        impasse = self._search(calls, unobserved, effort)
+        if not (impasse and unobserved):
+            return impasse
         # A state that equals every value explains too much, so it can only convict.
         with suppress(*_RESULT_ERRORS):
-            if witness := self._search(calls, None):
-                return witness
+            if impasse := self._search(calls, None, effort):
+                return impasse
         reason = (
             f"The Model needs the result of {unobserved[0].said()}, and no result "
             'that was tried fits: handle call.outcome == "unknown" in `step`.'
         )
         raise Undecided(reason)
 
-    def _search(self, calls: list[Call], unobserved: list[Call] | None) -> list[Call]:
+    def _search(
+        self, calls: list[Call], unobserved: list[Call] | None, effort: float
+    ) -> Impasse | None:
         """Search for a counterexample; see `_guess` for `unobserved`."""
         actions = []
         reads = self.reads
@@ -208,15 +233,15 @@ class Model(NamedTuple):
                 cost = len(guesses) + 2
                 action = action._replace(apply=lambda _: None, guess=guess, cost=cost)
             actions.append(action)
-        witness = search(actions, self.first, self._key(self.first))
+        impasse = search(actions, self.first, self._key(self.first), effort)
         # Equal dicts may differ in their order, on which a cache's eviction depends.
         # Telling them apart multiplies the states, so it only confirms a violation.
-        if witness and not isinstance(self, _OrderedModel) and _key_orders(self.first):
+        if impasse and not isinstance(self, _OrderedModel) and _key_orders(self.first):
             ordered = _OrderedModel(*self)
             ordered.states_left = _MAX_ORDERED_STATES
             with suppress(Undecided):
-                return ordered._search(calls, unobserved)
-        return witness
+                return ordered._search(calls, unobserved, effort)
+        return impasse
 
     def _key(self, state: Any) -> Hashable:
         return frozen(state)
@@ -432,10 +457,14 @@ class Register(NamedTuple):
         written = [access.value for access in known if access.kind != "read"]
         is_unique = len(set(written)) == len(written)
         has_zones = is_unique and all(access.kind != "cas" for access in known)
-        witness = _overlapping_zones(known) if has_zones else _search(known)
-        if witness and others and not _search(known + others):
+        failure = _overlapping_zones(known) if has_zones else _search(known)
+        if not failure:
+            return []
+        if others and not _search(known + others):
             raise _unmodeled_error(others)
-        return witness
+        if isinstance(failure, Impasse):
+            return _shrunk_impasse(failure, known)
+        return _shrunk_zones(failure)
 
     def stale(self, calls: list[Call], client: Key, teacher: str) -> list[Call]:
         """Return a stale read, after the calls that prove it; empty if there is none.
@@ -527,7 +556,7 @@ def _unmodeled_error(others: list[_Access]) -> Undecided:
     )
 
 
-def _search(accesses: list[_Access]) -> list[Call]:
+def _search(accesses: list[_Access], effort: float = 1.0) -> Impasse | None:
     start, *rest = sorted(accesses, key=_begin_of)
     kinds = {access.kind for access in rest}
     if kinds <= {"read", "write"}:  # an unknown write that no read saw can be left out
@@ -544,7 +573,55 @@ def _search(accesses: list[_Access]) -> list[Call]:
         is_read = (access.kind == "read" or is_refused) and "other" not in kinds
         kind = access.kind, old, access.value
         actions.append(Action(access, partial(_apply, access, old), is_read, kind))
-    return search(actions, start.value, start.value)
+    return search(actions, start.value, start.value, effort)
+
+
+def _shrunk_impasse(impasse: Impasse, accesses: list[_Access]) -> list[Call]:
+    """Return a small counterexample, in which each read has its possible writes."""
+    access_of = {id(access.call): access for access in accesses}
+    _, writes, acknowledged = _reads_and_writes(accesses)
+    stuck = access_of[id(impasse.stuck)]
+    known: dict[int, list[Call]] = {}
+
+    def sources(call: Call) -> list[Call]:
+        if id(call) not in known:
+            access = access_of[id(call)]
+            if call.outcome != "ok":  # a later effect explains nothing
+                access = replace(access, end=stuck.end)
+            known[id(call)] = _distinct_calls(*_sources(access, writes, acknowledged))
+        return known[id(call)]
+
+    def is_violation(calls: list[Call]) -> bool:
+        some = [access_of[id(call)] for call in calls]
+        with suppress(Undecided):
+            return _search([accesses[0], *some], SHRINKING_EFFORT) is not None
+        return False
+
+    history = [access.call for access in accesses]
+    return shrunk(impasse, history, sources, is_violation)
+
+
+def _sources(
+    access: _Access, writes: list[_Access], acknowledged: list[_Access]
+) -> list[_Access]:
+    """Return the writes that a read or a compare-and-set can have seen.
+
+    If there is none, return the nearest write of that value, and what overwrote it.
+    """
+    if access.kind == "write":
+        return []
+    call = access.call
+    if access.kind == "read":
+        writes = [write for write in writes if write.value == access.value]
+    elif call.outcome != "ok" or call.result:  # otherwise it may have met any value
+        old = frozen(call.args[-2])
+        writes = [write for write in writes if write.value == old]
+    begun = [x for x in writes if x.begin < access.end and x.call is not call]
+    if not begun:
+        return writes[:1]
+    ended = [write for write in acknowledged if write.end < access.begin]
+    possible = [x for x in begun if not ended or x.end >= ended[-1].begin]
+    return possible or [max(begun, key=_end_of), ended[-1]]
 
 
 def _apply(access: _Access, old: Any, state: Any) -> _NextState | None:
@@ -562,24 +639,24 @@ def _apply(access: _Access, old: Any, state: Any) -> _NextState | None:
     return after, after
 
 
-def _overlapping_zones(accesses: list[_Access]) -> list[Call]:
+def _overlapping_zones(accesses: list[_Access]) -> list[_Access]:
     """Check a register in which no value is written twice.
 
     From the first completion to the last invocation of the calls about a value, the
     register must have held it. No two such zones may overlap, and no other value can
-    have come and gone inside one.
+    have come and gone inside one. Returns the writes and the bounds of two such zones.
     """
     by_value: dict[Hashable, list[_Access]] = {}
     for access in accesses:
         by_value.setdefault(access.value, []).append(access)
-    forward: list[tuple[Any, Any, list[Call]]] = []
+    forward: list[tuple[Any, Any, list[_Access]]] = []
     backward = forward.copy()
     for part in by_value.values():
         writes = [access for access in part if access.kind == "write"]
         first, last = min(part, key=_end_of), max(part, key=_begin_of)
         if not writes or first.end < writes[0].begin:
-            return [access.call for access in (*writes, first)]
-        zone = first.end, last.begin, [first.call, last.call]
+            return [*writes, first]
+        zone = first.end, last.begin, [writes[0], first, last]
         (forward if first.end < last.begin else backward).append(zone)
     forward.sort(key=lambda zone: zone[0])
     for (_, until, calls), (since, _, later) in pairwise(forward):
@@ -591,6 +668,16 @@ def _overlapping_zones(accesses: list[_Access]) -> list[Call]:
         if index and end < forward[index - 1][1]:
             return forward[index - 1][2] + calls
     return []
+
+
+def _shrunk_zones(bounds: list[_Access]) -> list[Call]:
+    """Return the writes of two zones, and only those reads that make them overlap."""
+    distinct = {id(access): access for access in bounds}.values()
+    writes = [access for access in distinct if access.kind == "write"]
+    reads = [access for access in distinct if access.kind == "read"]
+    reads.sort(key=_end_of)  # to keep the earlier violation
+    reads = fewest(reads, lambda some: _overlapping_zones(writes + some))
+    return _distinct_calls(*sorted(writes + reads, key=_begin_of))
 
 
 class _WriteIndex:
@@ -642,8 +729,8 @@ def _stale_read(
             newer, observation = known
             if newer.value == read.value and newer.begin < read.end:  # the usual case
                 continue
-            older, last_end = sources.of(read)
-            if last_end < newer.begin:
+            if sources.of(read)[1] < newer.begin:
+                older = next(iter(_sources(read, writes, acknowledged)), None)
                 return _distinct_calls(older, newer, observation, read), True
     return [], is_tested
 

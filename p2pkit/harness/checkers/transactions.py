@@ -17,6 +17,7 @@ Alvaro, "Elle: inferring isolation anomalies from experimental observations", VL
 
 from collections import defaultdict, deque
 from collections.abc import Hashable, Iterator, Sequence
+from contextlib import suppress
 from functools import partial
 from graphlib import CycleError, TopologicalSorter
 from itertools import combinations, groupby, pairwise, permutations
@@ -24,9 +25,22 @@ from math import comb
 from operator import itemgetter
 from typing import Any
 
+from msgspec.structs import replace
+
 from p2pkit.core import brief
+from p2pkit.harness.checkers.counterexamples import (
+    SHRINKING_EFFORT,
+    fewest,
+    in_time_order,
+)
 from p2pkit.harness.checkers.eventual import violation
-from p2pkit.harness.checkers.linearize import Action, Undecided, intervals, search
+from p2pkit.harness.checkers.linearize import (
+    Action,
+    Impasse,
+    Undecided,
+    intervals,
+    search,
+)
 from p2pkit.harness.checkers.version_orders import Choice, Edges, find_contradiction
 from p2pkit.observe.calls import Call
 from p2pkit.observe.values import frozen
@@ -61,6 +75,9 @@ MAX_SEARCH_TRANSACTIONS = 20_000
 MAX_WRITE_PAIRS = 500_000
 """Maximum pairs of writes to one key, over all keys, whose order is searched for."""
 
+NEARBY_TRANSACTIONS = (16, 64)
+"""How many transactions around a failed search are tried as its counterexample."""
+
 Anomalies = Iterator[tuple[int, str, *tuple[int, ...]]]
 """Anomalies as (lowest isolation level violated, description, *transactions)."""
 
@@ -86,13 +103,14 @@ def isolated(calls: Sequence[Call], model: str) -> Verdict:
     history = _Transactions([call for call in calls if call.verb == "txn"], level)
     for forbidden_from, what, *numbers in history.anomalies():
         if level >= forbidden_from:
-            proof = (history.calls[number] for number in numbers)
-            return violation(claim, 0, 1, what, *proof)
+            return history.report(claim, what, [history.calls[n] for n in numbers])
     if not history.is_list and level >= SNAPSHOT:
         try:
-            if stuck := history.unexplained():
-                what = "No order of the writes explains these transactions:"
-                return violation(claim, 0, 1, what, *stuck)
+            if stuck := history.unexplained(1.0):
+                proof = history.shrunk(stuck)
+                which = "these" if proof else "the history around these"
+                what = f"No order of the writes explains {which} transactions:"
+                return history.report(claim, what, proof or stuck)
         except Undecided:
             detail = (
                 "The search for an order of the writes gave up: lower --time-limit, "
@@ -119,6 +137,8 @@ class _Transactions:
         # Transaction, key, whether it is its first access to the key, and the value
         self.reads: list[tuple[int, Any, bool, Any]] = []
         self.edges: list[tuple[int, int, str, Any]] = []
+        self.longest: dict[Any, tuple[int, Any]] = {}  # by key: a reader and its list
+        self.order_readers: list[Call] = []  # whose lists order the writes of a cycle
         self.has_cross_reads = False  # whether a transaction read another's write
         self.has_zeros = False
         transactions = (
@@ -148,18 +168,81 @@ class _Transactions:
             self._register_orders()
         for level in range(self.level + 1):  # report a cycle at its weakest level
             if cycle := _find_cycle(graph := self._graph(level)):
-                yield level, *_describe_cycle(graph, cycle)
+                yield level, *self._describe_cycle(graph, cycle)
 
-    def unexplained(self) -> list[Call]:
+    def _describe_cycle(
+        self, graph: Graph, cycle: list[Vertex]
+    ) -> tuple[str, *tuple[int, ...]]:
+        edges = [graph[a].get(b, ("rt", None)) for a, b in pairwise(cycle)]
+        kinds = [kind for kind, _ in edges]
+        names = "G1c" if "wr" in kinds else "G0", "G-single", "G2"
+        name = names[min(2, kinds.count("rw"))]
+        members = [self.calls[number] for number, _ in cycle]
+        labels = _labels(members)
+        reasons = (
+            REASONS[kind].format(labels[id(a)], labels[id(b)], key)
+            for (a, b), (kind, key) in zip(pairwise(members), edges, strict=True)
+        )
+        self.order_readers = [
+            self.calls[self.longest[key][0]]
+            for kind, key in edges
+            if kind in ("ww", "rw") and key in self.longest
+        ]
+        what = f"{name}{'-realtime' * ('rt' in kinds)}, a cycle: {'; '.join(reasons)}:"
+        return what, *(number for number, _ in cycle[:-1])
+
+    def report(self, claim: str, what: str, calls: list[Call]) -> Verdict:
+        """Return the verdict on an anomaly; only its own transactions are labeled."""
+        sources = [source for call in calls for source in self.sources(call)]
+        sources += self.order_readers
+        labels = _labels(calls)
+        return violation(claim, 0, 1, what, *calls, sources=sources, labels=labels)
+
+    def sources(self, call: Call) -> list[Call]:
+        """Return the writer of each value that a call read; of a list, of its last."""
+        writers = []
+        for kind, key, read in call.result if call.outcome == "ok" else ():
+            value = read[-1] if isinstance(read, list) and read else read
+            writer = self.writer[frozen(key)].get(frozen(value))
+            if kind == "r" and writer is not None:
+                writers.append(self.calls[writer])
+        return writers
+
+    def unexplained(self, effort: float) -> list[Call]:
         """Search for an order of register transactions that have no `anomalies`.
 
-        Returns a counterexample, or nothing; raises `Undecided` if it cannot decide.
+        Returns those at which it fails, if any; raises `Undecided` if it gives up.
         """
         if len(self.calls) > MAX_SEARCH_TRANSACTIONS:
             raise Undecided
-        if self.level == STRICT:
-            return self._search_in_real_time()
-        return self._search_version_orders()
+        if self.level != STRICT:
+            return self._search_version_orders()
+        impasse = self._search_in_real_time(effort)
+        return [impasse.stuck] if impasse else []
+
+    def shrunk(self, stuck: list[Call]) -> list[Call]:
+        """Return a few transactions near `stuck` that have no order either, if any."""
+        nearest = sorted(
+            (call for call in self.calls if call.outcome == "ok"),
+            key=lambda call: min(abs(call.began_s - x.began_s) for x in stuck),
+        )
+        for size in NEARBY_TRANSACTIONS:
+            if self._have_no_order(nearest[:size]):
+                return fewest(nearest[:size], self._have_no_order)
+        return []
+
+    def _have_no_order(self, calls: list[Call]) -> bool:
+        """Return whether some transactions fail, whatever their `sources` have read."""
+        sources = {id(x): x for call in calls for x in self.sources(call)}
+        for call in calls:
+            sources.pop(id(call), None)
+        writers = [replace(call, outcome="unknown") for call in sources.values()]
+        part = _Transactions(in_time_order(calls + writers), self.level)
+        if any(self.level >= level for level, *_ in part.anomalies()):
+            return True
+        with suppress(Undecided):
+            return bool(part.unexplained(SHRINKING_EFFORT))
+        return False
 
     def _search_version_orders(self) -> list[Call]:
         """Search for an order of each key's writes that leaves no forbidden cycle.
@@ -219,7 +302,7 @@ class _Transactions:
                     what = f"Fractured read of keys {key} and {other_key}:"
                     yield SNAPSHOT, what, a, b, number
 
-    def _search_in_real_time(self) -> list[Call]:
+    def _search_in_real_time(self, effort: float) -> Impasse | None:
         """Search for a serial order in which each transaction is between its times.
 
         The state is a bit mask of the reads whose value is the current one.
@@ -245,7 +328,7 @@ class _Transactions:
             if interval.call.outcome == "ok" or enabled[number]:
                 step = partial(apply, number, keys)
                 actions.append(Action(interval, step, not keys, number))
-        return search(actions, enabled[None], enabled[None])
+        return search(actions, enabled[None], enabled[None], effort)
 
     def _replay(self, number: int, call: Call) -> Anomalies:
         """Collect a transaction's reads, and compare them with its own steps."""
@@ -302,7 +385,7 @@ class _Transactions:
 
     def _list_orders(self) -> Anomalies:
         """Order the appends to each key by its longest read."""
-        longest: dict[Any, tuple[int, Any]] = {}
+        longest = self.longest
         for number, key, _, read in sorted(
             self.reads, key=lambda reading: -len(reading[3])
         ):
@@ -380,6 +463,11 @@ class _Transactions:
         return graph
 
 
+def _labels(calls: list[Call]) -> dict[int, str]:
+    """Return the names T1, T2 and so on in order of invocation, by a call's ``id``."""
+    return {id(call): f"T{n}" for n, call in enumerate(in_time_order(calls), 1)}
+
+
 def _without_read_values(steps: Any) -> list[Any]:
     """Return the parts of a transaction's steps that its reply must repeat."""
     return [frozen(step[:2] if step[0] == "r" else step) for step in steps]
@@ -421,16 +509,3 @@ def _shortest_cycle(graph: Graph, start: Vertex) -> list[Vertex]:
     while path[-1] != start:
         path.append(parents[path[-1]])
     return [vertex for vertex in reversed(path) if vertex[1] != "end"]
-
-
-def _describe_cycle(graph: Graph, cycle: list[Vertex]) -> tuple[str, *tuple[int, ...]]:
-    edges = [graph[a].get(b, ("rt", None)) for a, b in pairwise(cycle)]
-    kinds = [kind for kind, _ in edges]
-    names = "G1c" if "wr" in kinds else "G0", "G-single", "G2"
-    name = names[min(2, kinds.count("rw"))]
-    reasons = (
-        REASONS[kind].format(f"T{position}", f"T{position % len(edges) + 1}", key)
-        for position, (kind, key) in enumerate(edges, 1)
-    )
-    what = f"{name}{'-realtime' * ('rt' in kinds)}, a cycle: {'; '.join(reasons)}."
-    return f"{what} From T1 on:", *(number for number, _ in cycle[:-1])

@@ -49,7 +49,7 @@ def linearizable(calls: Sequence[Call]) -> Verdict:
     for what, claim, some in (
         ("A read misses a write that had taken effect:", _LAST_WRITE, unique),
         ("A read returns an older value than an earlier read:", _MONOTONIC, unique),
-        ("No order explains the last of these calls:", _LINEARIZABLE, every),
+        ("No order explains these calls:", _LINEARIZABLE, every),
     ):
         verdict = claim(SimpleNamespace(history=some))
         if proof := verdict.evidence.get("calls"):

@@ -114,7 +114,7 @@ def recovery_violations(record: RunRecord) -> Iterator[Verdict]:
     phase = "This happened in the further calls that check recovery"
     advice = "If the trial does not allow for them, pass recovers=False to the Trial."
     for verdict in probes.broken_invariants:
-        yield replace(verdict, detail=f"{verdict.detail} {phase}. {advice}")
+        yield replace(verdict, detail=f"{verdict.detail}\n{phase}. {advice}")
     for error in probes.client_errors[:1]:
         detail = f"A client raised {error!r}. {phase}. {advice}"
         yield Verdict(
