@@ -236,6 +236,8 @@ class Result:
         If one had, the caller may have run out of peers, or added up their answers.
         """
         *earlier, final = answers
+        if not self._contents.fields(final):  # among acknowledgments, only order counts
+            return True
         others = (answer for answer in earlier if answer.source != final.source)
         return self._contents.outline(final) not in map(self._contents.outline, others)
 
