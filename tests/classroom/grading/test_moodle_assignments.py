@@ -118,6 +118,16 @@ def test_a_page_does_not_reach_a_student_who_joined_the_group_later(term) -> Non
     assert "has nothing for ben, cy, dee, eve:" in said
 
 
+def test_two_groups_with_one_name_are_not_taken_for_one(term: Term) -> None:
+    write_sheet(term, dict.fromkeys(["ada", "ben", "cy", "dee"], "Team"))
+    term.write("n.csv", f"{LAB}/Team_3,ada,ben\n")
+
+    said = term.grade(download(term, {"Team_3": 80, "Team_1": 60}), "--names", "n.csv")
+
+    assert term.points() == {"ada": 80, "ben": 80}
+    assert f"several groups are called 'Team'; add to --names: {LAB}/Team_1," in said
+
+
 def test_no_feedback_zip_is_written_without_a_groups_id(term: Term) -> None:
     write_sheet(term, GROUPS)
 

@@ -8,6 +8,8 @@ a stored student changes only by name and number in the lab's own table.
 from collections import defaultdict
 from collections.abc import Sequence
 from contextlib import suppress
+from itertools import chain
+from operator import attrgetter
 
 from msgspec import structs
 
@@ -50,12 +52,9 @@ class Owners:
         # As they are stored, by lab and by the name of the group or the submitter
         self._teams: dict[tuple[str, str], tuple[str, ...]] = {}
         self._owners: dict[tuple[str, str], tuple[str, ...]] = {}
-        for attempt in sorted(
-            attempts, key=lambda attempt: attempt.sightings, reverse=True
-        ):
-            self._labs_of_row[register.unbound_row(attempt.label, attempt.lab)].add(
-                attempt.lab
-            )
+        for attempt in sorted(attempts, key=attrgetter("sightings"), reverse=True):
+            row = register.unbound_row(attempt.label, attempt.lab)
+            self._labs_of_row[row].add(attempt.lab)
             self._labels[attempt.lab].append(attempt.label)
             is_roster_group = attempt.is_group and not register.has_groups(attempt.lab)
             if is_roster_group and assignments.accepted(attempt):
@@ -107,9 +106,7 @@ class Owners:
             ]
         except Unassigned as error:
             return structs.replace(attempt, problem=str(error))
-        students = tuple(
-            dict.fromkeys(member for members in lists for member in members)
-        )
+        students = tuple(dict.fromkeys(chain.from_iterable(lists)))
         agreed = set(students).intersection(*lists)
         disputed = tuple(student for student in students if student not in agreed)
         return structs.replace(
@@ -135,6 +132,9 @@ class Owners:
             problem = KEPT.format(f"it matches {' and '.join(students)}")
             return structs.replace(attempt, problem=problem)
         is_group = register.is_group(label, lab)
+        if is_group and label.platform == "moodle" and self._is_shared(label, lab):
+            problem = f"several groups are called {label.name!r}"
+            return structs.replace(_unassigned(attempt), problem=problem)
         team = students if is_group and register.has_groups(lab) else ()
         first = [self._revealed.get(key_of(id_), id_) for id_ in attempt.first_team]
         return structs.replace(
@@ -143,6 +143,10 @@ class Owners:
             is_group=is_group,
             first_team=tuple(first or team),
         )
+
+    def _is_shared(self, label: Label, lab: str) -> bool:
+        namesakes = (other for other in self._labels[lab] if other.name == label.name)
+        return any(other.number != label.number for other in namesakes)
 
     def _as_stored(self, attempt: Attempt) -> Attempt:
         """Give a new attempt the students of its submitter's earlier attempts."""
