@@ -9,7 +9,7 @@ documentation of Gradescope and Blackboard, and third-party tools.
 """
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from datetime import datetime
 from itertools import takewhile
@@ -113,7 +113,7 @@ def labels_of(
     """
     metadata = entries[0].parent / METADATA if entries else None
     if metadata and only in ("", "gradescope") and metadata.is_file():
-        return dict(_gradescope(metadata, entries))
+        return _gradescope(metadata, entries)
     labels: dict[Path, Label] = {}
     forms = {
         platform: form
@@ -131,12 +131,7 @@ def labels_of(
             }
             for platform, form in forms.items()
         }
-        ends = {
-            k: [match.end("text") for match in v.values()] for k, v in readings.items()
-        }
-        best = max(
-            ends, key=lambda platform: (len(ends[platform]), -sum(ends[platform]))
-        )
+        best = max(readings, key=lambda platform: _fit(readings[platform]))
         labels |= _labeled(best, readings[best])
         del forms[best]
     return labels
@@ -180,15 +175,18 @@ def _fits_platform(platform: Platform, path: Path) -> bool:
     return platform != "canvas" or not path.is_dir() or not path.name[-1:].isdigit()
 
 
+def _fit(matches: Mapping[Path, re.Match[str]]) -> tuple[int, int]:
+    return len(matches), -sum(match.end("text") for match in matches.values())
+
+
 def _labeled(
     platform: Platform, matches: Mapping[Path, re.Match[str]]
 ) -> dict[Path, Label]:
     labels = {}
     # In Blackboard, the common prefix of all names is the assignment's title.
     texts = [match["text"] for match in matches.values()]
-    shared = len(
-        [*takewhile(lambda letters: len({*letters}) == 1, zip(*texts, strict=False))]
-    )
+    columns = zip(*texts, strict=False)
+    shared = len([*takewhile(lambda letters: len({*letters}) == 1, columns)])
     for path, match in matches.items():
         part = match.groupdict("")
         text = part["text"]
@@ -227,36 +225,31 @@ def _gradescope_submissions(path: Path) -> dict[str, Any]:
     return {name: entry for part in documents for name, entry in part.items()}
 
 
-def _gradescope(path: Path, entries: Sequence[Path]) -> Iterator[tuple[Path, Label]]:
+def _gradescope(path: Path, entries: Sequence[Path]) -> dict[Path, Label]:
     yaml = load("yaml", "notebook")
     try:
         data = _gradescope_submissions(path)
-        for entry in entries:
-            if entry.name in data:
-                submitters = data[entry.name][":submitters"]
-                yield (
-                    entry,
-                    Label(
-                        "gradescope",
-                        entry.name,
-                        " and ".join(
-                            submitter.get(":name", "") for submitter in submitters
-                        ),
-                        entry.name.removeprefix("submission_"),
-                        people=tuple(
-                            (
-                                str(submitter.get(":sid", "")),
-                                str(submitter.get(":email", "")),
-                            )
-                            for submitter in submitters
-                        ),
-                        when=str(data[entry.name].get(":created_at", "")),
-                        entry=entry.name,
-                    ),
-                )
+        listed = (entry for entry in entries if entry.name in data)
+        return {entry: _gradescope_label(entry.name, data) for entry in listed}
     except (yaml.YAMLError, Unreadable, KeyError, TypeError, AttributeError) as error:
         reason = (
             f"cannot read Gradescope's {path} ({type(error).__name__}: {error}): "
             "export the submissions again"
         )
         raise LabError(reason) from error
+
+
+def _gradescope_label(folder: str, data: Mapping[str, Any]) -> Label:
+    people = data[folder][":submitters"]
+    return Label(
+        "gradescope",
+        folder,
+        name=" and ".join(person.get(":name", "") for person in people),
+        number=folder.removeprefix("submission_"),
+        people=tuple(
+            (str(person.get(":sid", "")), str(person.get(":email", "")))
+            for person in people
+        ),
+        when=str(data[folder].get(":created_at", "")),
+        entry=folder,
+    )

@@ -87,8 +87,8 @@ class Register:
         self._index: dict[tuple[str, str], set[str]] = defaultdict(set)
         # Groups and Moodle's numbers hold for one assignment; "" is the roster's.
         self._groups: dict[str, dict[str, set[str]]] = defaultdict(dict)
-        self._times: dict[tuple[str, str], str] = {}
-        self._statuses: dict[tuple[str, str], str] = {}
+        self._times: dict[str, dict[str, str]] = defaultdict(dict)
+        self._statuses: dict[str, dict[str, str]] = defaultdict(dict)
         if roster:
             for slug, table in {"": roster, **self.sheets}.items():
                 for student in table.students:
@@ -98,8 +98,8 @@ class Register:
                         self._index[f"moodle {slug}", number].add(student.id)
                     if group := table.cell(student, GROUPS):
                         self._groups[slug].setdefault(group, set()).add(student.id)
-                    self._times[slug, student.id] = listed_time(table, student)
-                    self._statuses[slug, student.id] = table.cell(student, STATUS)
+                    self._times[slug][student.id] = listed_time(table, student)
+                    self._statuses[slug][student.id] = table.cell(student, STATUS)
         self._kinds = {kind for kind, _ in self._index}
         self._listed = {key.rpartition("/")[2] for key in self.names} | {*self.names}
 
@@ -197,8 +197,7 @@ class Register:
             is_theirs = slug in self.sheets
         if label.platform != "moodle" or not is_theirs:
             return None
-        table = slug if slug in self.sheets else ""
-        cells = {self._times.get((table, student), "") for student in students}
+        cells = {self._times[self._table(slug)].get(id_, "") for id_ in students}
         if times := cells - {"", "-"}:  # if they differ, one is another group's
             return times.pop() if len(times) == 1 else None
         return "" if "-" in cells else None
@@ -207,9 +206,8 @@ class Register:
         """Return the status of a Moodle submission in this lab's worksheet, if any."""
         if not self.time_of(label, students, slug):
             return ""
-        table = slug if slug in self.sheets else ""
-        statuses = [self._statuses.get((table, student), "") for student in students]
-        return " - ".join(statuses)
+        statuses = self._statuses[self._table(slug)]
+        return " - ".join(statuses.get(student, "") for student in students)
 
     def worksheet(self, slug: str, labels: Iterable[Label]) -> Roster | None:
         """Return a lab's table, unless it may be another Moodle assignment's."""
@@ -221,18 +219,17 @@ class Register:
 
     def other_submitters(self, labels: Iterable[Label], slug: str) -> set[str]:
         """Return the students with a time in a lab's worksheet whom no label names."""
-        table = slug if slug in self.sheets else ""
-        times = self._times.items()
-        submitters = {
-            student for (of, student), when in times if of == table and when.strip("-")
-        }
+        times = self._times[self._table(slug)]
+        submitters = {student for student, when in times.items() if when.strip("-")}
         for label in labels:  # the table of names may give an upload to someone else
             submitters -= self._owner(label, slug) | self.members(label, slug)
         return submitters
 
+    def _table(self, slug: str) -> str:
+        return slug if slug in self.sheets else ""
+
     def _numbered(self, label: Label, slug: str) -> set[str]:
-        table = slug if slug in self.sheets else ""
-        return self._lookup(f"moodle {table}", label.number)
+        return self._lookup(f"moodle {self._table(slug)}", label.number)
 
     def _owner(self, label: Label, slug: str) -> set[str]:
         """Return the student with a label's name and number in a lab's worksheet."""
@@ -253,11 +250,7 @@ class Register:
 
         groups = self._groups.get(slug) or self._groups[""]
         name = written(label.logins[-1] if label.logins else label.name)
-        return {
-            group: members
-            for group, members in groups.items()
-            if written(group) == name
-        }
+        return {group: groups[group] for group in groups if written(group) == name}
 
     def _matches(self, label: Label, slug: str, others: Sequence[Label]) -> set[str]:
         """Return every student for whom the label's platform would write it."""
@@ -289,8 +282,7 @@ class Register:
             if owners := self._owner(label, table):
                 return owners
         # Numbers differ between assignments; another's worksheet has none.
-        table = slug if slug in self.sheets else ""
-        has_numbers = f"moodle {table}" in self._kinds
+        has_numbers = f"moodle {self._table(slug)}" in self._kinds
         is_known = has_numbers and any(self._owner(other, slug) for other in others)
         return set() if is_known else self._by_name(label.name)
 
