@@ -243,12 +243,7 @@ def measure_cost(
         selection = Selection(run, capture.packets, calls) if capture else None
     caveats = Caveats(ending, calls, timeout_s, operations.unmeasured)
     if selection:
-        selection.save(cost.packets)
-        accounts = selection.accounts()
-        cost._captured_bytes["sent_bytes"] = selection.sent_bytes
-        cost._captured_bytes["received_bytes"] = selection.received_bytes
-        for note, numbers in selection.gaps():
-            caveats.add(note, numbers)
+        accounts = _captured(cost, selection, caveats)
         for number, call in enumerate(calls):
             is_whole = call.call_log.is_complete and number not in caveats.lower_bounds
             if call.operation is shown and is_whole:  # for its picture
@@ -264,6 +259,17 @@ def measure_cost(
         logging.getLogger("p2pkit").warning("%s", cost)
     elif not is_in_sweep.get():
         print(cost)  # noqa: T201
+
+
+def _captured(cost: Cost, selection: Selection, caveats: Caveats) -> list[Account]:
+    """Return each call's bytes in the capture, and keep its packets and its gaps."""
+    selection.save(cost.packets)
+    accounts = selection.accounts()
+    cost._captured_bytes["sent_bytes"] = selection.sent_bytes
+    cost._captured_bytes["received_bytes"] = selection.received_bytes
+    for note, numbers in selection.gaps():
+        caveats.add(note, numbers)
+    return accounts
 
 
 def _computed(cluster: Cluster, call: MeasuredCall) -> Account:
