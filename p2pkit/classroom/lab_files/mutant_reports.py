@@ -130,7 +130,8 @@ def shows_equal_values(finding: Finding) -> bool:
         return False
     contrasts = _CONTRAST.findall(finding.measured)
     is_repeated = any(measured == expected for measured, expected in contrasts)
-    return is_repeated or finding.measured == finding.expected
+    _, _, outcome = finding.measured.rpartition("it sent ")
+    return is_repeated or outcome == finding.expected
 
 
 def blames_unchanged_code(

@@ -3,9 +3,10 @@
 import sys
 from collections.abc import Callable
 from importlib import import_module
+from types import ModuleType
 
 from p2pkit.classroom.labs.check import Case, checks_in
-from p2pkit.classroom.labs.lab import Lab, opening
+from p2pkit.classroom.labs.lab import CLOSED_PACKAGES, Lab, opening
 from p2pkit.core import LabError, Rng, Settings
 from p2pkit.harness import Run, Subject
 
@@ -24,6 +25,19 @@ def draw_seed(rng: Rng) -> Parameters:
 def _no_run(_subject: Subject, _case: Case) -> Run:
     reason = "this lab has no run of your own, since its checks.py defines no own_run"
     raise LabError(reason)
+
+
+def lab_of(
+    checks: ModuleType,
+    title: str,
+    draw: Callable[[Rng], Settings],
+    closed: tuple[str, ...] = CLOSED_PACKAGES,
+    libraries: tuple[str, ...] = (),
+) -> Lab:
+    """Return the lab whose package has the module `checks`."""
+    slug = checks.__name__.split(".")[-2]
+    own_run = getattr(checks, "own_run", _no_run)
+    return Lab(slug, title, draw, checks_in(checks), own_run, closed, libraries)
 
 
 def define_lab(
@@ -45,7 +59,5 @@ def define_lab(
     public = [name for name in names if not name.startswith("_") and name != "checks"]
     names.setdefault("__all__", public)
     checks = import_module(f"{package}.checks")
-    slug = package.rpartition(".")[2]
-    own_run = getattr(checks, "own_run", _no_run)
-    names["LAB"] = Lab(slug, title, draw, checks_in(checks), own_run, closed, libraries)
+    names["LAB"] = lab_of(checks, title, draw, closed, libraries)
     names["open"] = opening(package)

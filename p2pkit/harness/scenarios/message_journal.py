@@ -169,6 +169,17 @@ def shown(message: Any, ids: IdFormat | None = None) -> str:
     return f"{type(message).__name__}({', '.join(fields)})"
 
 
+def shown_event(
+    event: Any, ids: IdFormat | None, name_of: Callable[[Address], str]
+) -> str:
+    """Format an event; if it holds an address, add that peer's name in the log."""
+    for field in getattr(event, "__struct_fields__", ()):
+        match getattr(event, field):
+            case (str(host), int(port)) if host.startswith("127."):
+                return f"{shown(event, ids)}, about {name_of((host, port))}"
+    return shown(event, ids)
+
+
 def shown_fields(
     message: Any, ids: IdFormat | None, most: int = MAX_SHOWN_ITEMS
 ) -> Iterator[tuple[str, str]]:

@@ -6,7 +6,12 @@ from typing import Any, Literal, NamedTuple
 
 from p2pkit.core import Address
 from p2pkit.harness.scenarios.id_format import IdFormat
-from p2pkit.harness.scenarios.message_journal import gap_line, shown, shown_value
+from p2pkit.harness.scenarios.message_journal import (
+    gap_line,
+    shown,
+    shown_event,
+    shown_value,
+)
 
 Kind = Literal["heard", "call", "query", "wait", "sent", "event", "refused"]
 """The check does the first four; a query is a call that only returned a value."""
@@ -37,7 +42,7 @@ def line_of(
         case "sent":
             text = f"node -> {name_of(entry.peer)}: {shown(entry.value, ids)}"
         case "event":
-            text = f"node reports {shown(entry.value, ids)}"
+            text = f"node reports {shown_event(entry.value, ids, name_of)}"
         case "refused":
             text = f"node refuses it: {entry.value}"
         case _:
@@ -86,7 +91,8 @@ def excerpt(
     for index in kept:
         if len(items) + len(entries) - index < most:  # the rest fits after a gap
             break
-        items += [gap_line(index - start)] if index > start else []
+        skipped = entries[start:index]
+        items += [gap_line(len(skipped))] if len(skipped) > 1 else skipped
         items.append(entries[index])
         start = index + 1
     tail = len(entries) - max(0, most - len(items) - 1)

@@ -1,7 +1,7 @@
 """Lab 0, tools and messages: already solved, as an introduction to the labs."""
 
-from p2pkit.classroom.labs.check import checks_in
-from p2pkit.classroom.labs.lab import Lab, opening
+from p2pkit.classroom.labs._define import lab_of
+from p2pkit.classroom.labs.lab import opening
 from p2pkit.classroom.labs.lab0_wire import checks
 from p2pkit.classroom.labs.lab0_wire.wire import (
     CODEC,
@@ -22,12 +22,5 @@ __all__ = [
 ]  # fmt: skip
 # `open` is left out, so that `import *` does not shadow the built-in.
 
-LAB = Lab(
-    slug="lab0_wire",
-    title="Messages and timeouts: what if no reply comes?",
-    draw=draw,
-    checks=checks_in(checks),
-    experiment=checks.own_run,
-)
-
+LAB = lab_of(checks, "Messages and timeouts: what if no reply comes?", draw)
 open = opening(__name__)

@@ -17,6 +17,7 @@ from p2pkit.classroom.labs._runs import also_visible, configured, on_sockets, ve
 from p2pkit.classroom.labs.check import Case, check, deduction, essential, exact, near
 from p2pkit.classroom.labs.evidence import seen_in, worst
 from p2pkit.classroom.labs.lab0_wire import wire
+from p2pkit.core import brief
 from p2pkit.core.driver import seeded
 from p2pkit.core.value_text import counted
 from p2pkit.faults import Constant, Link
@@ -42,6 +43,7 @@ from p2pkit.harness.scenarios.comparison import (
     returns,
     sends,
 )
+from p2pkit.harness.scenarios.findings import in_turn
 
 PINGER_DEPS = ("Pinger", "tick")
 
@@ -206,18 +208,19 @@ def _check_schedule(subject: Subject, case: Case) -> Finding:
     tries = node.wait(3 * case["tries"] * timeout_s)
     ends_s = [entry.at_s for entry in node.ctx.log if entry.kind == "event"]
     times_s = [*(ping.at_s for ping in tries), *ends_s]
-    shown_s = [round(at_s, 2) for at_s in times_s[:8]]
     peers = sorted({node.name_of(ping.to) for ping in tries})
-    is_timely = is_on_schedule(times_s, timeout_s)
-    finding = ask(
-        "each try goes to the contact that was named, and waits for one timeout",
-        not tries or (is_timely and peers == ["neighbor 3"]),
-        f"tries to neighbor 3 and then GaveUp, {timeout_s:g} s apart",
-        f"tries to {', '.join(peers)}; they and the event came at {shown_s} s",
-        "each try goes to `self.contacts[place]`, and waits `self.config.timeout_s`",
+    claim = "each try goes to the contact that was named"
+    rule = "each try goes to `self.contacts[place]`"
+    named = ask(claim, {*peers} <= {"neighbor 3"}, "neighbor 3", ", ".join(peers), rule)
+    timely = ask(
+        "each try waits for one timeout",
+        not tries or is_on_schedule(times_s, timeout_s),
+        f"tries and then GaveUp, {timeout_s:g} s apart",
+        f"they came at {brief([round(at_s, 2) for at_s in times_s])} s",
+        "each try waits `self.config.timeout_s`",
         2.0,
     )
-    return seen_in(node, deduction(finding))
+    return seen_in(node, deduction(in_turn(named, timely)))
 
 
 _Plan = Mapping[int, tuple[int, float, float | None]]
@@ -356,15 +359,15 @@ def message_cost(subject: Subject, case: Case) -> Verdict:
     run = play_whole(subject.protocol("Pinger", wire.SPEC), scenario)
     due = 2 * len(scenario.acts)
     done = len(run.events(wire.Answered))
-    share = COST_BANDS.share(run.journal.messages_sent, due)
     finding = Finding(
         "without packet loss a ping costs two messages",
-        share if done == len(scenario.acts) else 0.0,
+        COST_BANDS.share(run.journal.messages_sent, due),
         f"{due} messages for {len(scenario.acts)} pings",
-        f"{run.journal.messages_sent} messages, {done} pings answered",
+        f"{run.journal.messages_sent} messages",
         "a ping is answered, and its answer ends the tries",
     )
-    return verdict_on(run, [finding])
+    answered = compare("each ping ends in Answered", "pings that did:", done, due // 2)
+    return verdict_on(run, [in_turn(answered, finding)])
 
 
 @check(

@@ -1,7 +1,7 @@
 """Lab 10, chain: Merkle proofs, choosing the tip, spotting a double spend."""
 
-from p2pkit.classroom.labs.check import checks_in
-from p2pkit.classroom.labs.lab import Lab, opening
+from p2pkit.classroom.labs._define import lab_of
+from p2pkit.classroom.labs.lab import opening
 from p2pkit.classroom.labs.lab10_chain import checks
 from p2pkit.classroom.labs.lab10_chain.wire import (
     Block,
@@ -23,12 +23,5 @@ __all__ = [
 ]  # fmt: skip
 # `open` is left out, so that `import *` does not shadow the built-in.
 
-LAB = Lab(
-    slug="lab10_chain",
-    title="Blockchain: which history counts, and is my payment in it?",
-    draw=draw,
-    checks=checks_in(checks),
-    experiment=checks.own_run,
-)
-
+LAB = lab_of(checks, "Blockchain: which history counts, and is my payment in it?", draw)
 open = opening(__name__)

@@ -33,8 +33,11 @@ from p2pkit.harness.scenarios.comparison import (
     Text,
     abridged,
     calls_of,
+    compare,
     compare_calls,
+    result_of,
 )
+from p2pkit.harness.scenarios.findings import in_turn
 from p2pkit.harness.scenarios.mock_neighbors import Sent
 
 # Checks 1.1 and 1.2: Merkle proofs.
@@ -451,12 +454,10 @@ def _check_agreement(run: Run, *more: Finding) -> Verdict:
     nodes = run.scenario.nodes
     there = sum(run.ask(number, "best") == best for number in range(nodes))
     spent = len(_shops_paid(branches.get(best, [])))
-    finding = ask(
-        "all end on the branch with the most work, and the attacker's coin paid once",
-        there == nodes and spent <= 1,
-        f"{nodes} nodes there, one payment at most",
-        f"{there} nodes there, payments: {spent}",
-        "each node follows the valid branch with the most work, as in 2.1 and 3.1",
+    rule = "each node follows the valid branch with the most work, as in 2.1 and 3.1"
+    finding = in_turn(
+        ask("the attacker's coin pays once", spent <= 1, "1 payment", spent, rule),
+        compare("all end on the best branch", "nodes that do:", there, nodes, rule),
     )
     return verdict_on(run, [finding, *more])
 
@@ -474,26 +475,28 @@ def heals_partition(subject: Subject, case: Case) -> Verdict:
 SHORT_CHAINS = 20
 
 
-def _locator(subject: Subject, top: int) -> tuple[list[int], str]:
-    """Return the student's block locator for a height, and its first flaw, if any."""
-    heights = subject.call("sketch", top)
+def _locator(subject: Subject, top: int) -> tuple[list[int], Finding]:
+    """Return the student's block locator for a height, and whether it is valid."""
+    heights = result_of(subject, "sketch", top)
     if not isinstance(heights, list) or {type(height) for height in heights} != {int}:
         reason = f"sketch({top}) must return a list of heights, not {brief(heights)}"
         raise LabError(reason)
-    if (heights[0], heights[-1]) != (top, 0):
-        return (
-            heights,
-            f"it goes from {heights[0]} to {heights[-1]}, not from {top} to 0",
-        )
+    call = f"sketch({top}) returned {abridged(heights)}"
+    ends = heights[0], heights[-1]
+    if ends != (top, 0):
+        claim = "it goes from the tip down to 0"
+        return heights, compare(claim, f"{call}, whose ends are", ends, (top, 0))
+    claim = "no more blocks come needlessly than were undone"
     for upper, lower in pairwise(heights):
         # The worst fork undoes the block at `upper`: all above `lower` is sent then.
         widest = top - upper + 2
         if not 0 < upper - lower <= widest:
-            return (
-                heights,
-                f"after {upper} it must go down by 1 to {widest}, not to {lower}",
-            )
-    return heights, ""
+            rule = "a step may be about as wide as its distance from the tip, no wider"
+            if lower >= upper:
+                claim, rule = "the heights decrease strictly", ""
+            measured = f"{call}, which goes from {upper} to {lower}"
+            return heights, ask(claim, False, f"down by 1 to {widest}", measured, rule)
+    return heights, ask(claim, True)
 
 
 @check(
@@ -503,19 +506,18 @@ def _locator(subject: Subject, top: int) -> tuple[list[int], str]:
 @also_visible("with 80,000 blocks", height=80_000)
 def builds_locator(subject: Subject, case: Case) -> Verdict:
     top = case["height"] + case.seed % 100
-    height = next((x for x in range(1, SHORT_CHAINS) if _locator(subject, x)[1]), top)
-    heights, flaw = _locator(subject, height)
+    flawed = (x for x in range(1, SHORT_CHAINS) if not _locator(subject, x)[1].holds)
+    heights, valid = _locator(subject, next(flawed, top))
     bands = Bands(((2.0, 1.0), (4.0, 0.5)), floor=0.0)
     least = top.bit_length()
-    finding = Finding(
-        "from the tip down to 0, and no more blocks come needlessly than were undone",
-        0.0 if flaw else bands.share(len(heights), least),
-        "a locator without that flaw" if flaw else bands.says(least, "heights"),
-        f"sketch({height}) returned {brief(heights)}: "
-        + (flaw or f"{len(heights)} heights"),
-        "a step may be about as wide as its distance from the tip, and no wider",
+    short = Finding(
+        "the locator is short",
+        bands.share(len(heights), least),
+        bands.says(least, "heights"),
+        f"sketch({top}) returned {len(heights)} heights: {brief(heights)}",
+        "each doubling of the chain may add only two heights, so the steps must widen",
     )
-    return Verdict((finding,), case.seed)
+    return Verdict((in_turn(valid, short),), case.seed)
 
 
 @check(

@@ -19,9 +19,26 @@ from p2pkit.classroom.labs.lab11_packets.traffic import at_server, attack, captu
 from p2pkit.classroom.labs.lab11_packets.wire import AGENTS, TXIDS, Peers, Query, Retry
 from p2pkit.core import Address, LabError, P2PError, Settings, Targets
 from p2pkit.core.driver import seeded
-from p2pkit.harness import Finding, OneNode, Run, Subject, Verdict, ask, play_whole
-from p2pkit.harness.scenarios.comparison import Text, compare, sends
+from p2pkit.harness import (
+    Finding,
+    OneNode,
+    Run,
+    StudentError,
+    Subject,
+    Verdict,
+    ask,
+    play_whole,
+)
+from p2pkit.harness.scenarios.comparison import (
+    Text,
+    compare,
+    name_call,
+    result_of,
+    sends,
+)
+from p2pkit.harness.scenarios.mock_neighbors import Sent
 from p2pkit.harness.scenarios.plain_values import as_returned
+from p2pkit.harness.scenarios.student_errors import CheckStopped
 from p2pkit.observe.capture.ring import validate_crafted
 from p2pkit.observe.capture.synthesis import datagram
 
@@ -90,9 +107,13 @@ def _rewritten(subject: Subject, message: Query | Peers, count: int) -> Finding:
     wanted = {"count": count} | asdict(message)
     if isinstance(message, Peers):
         wanted["peers"] = as_returned([*message.peers])
-    fields, built = subject.call("rewrite", data, list(wanted), txid)
     what = type(message).__name__
     packet = f"Pex(bytes.fromhex('{data.hex()}')) with count {count}"
+    try:
+        fields, built = subject.call("rewrite", data, list(wanted), txid)
+    except StudentError as error:
+        name_call(error, f"{packet}, a {what}")
+        raise
     for name, value in wanted.items():
         if (parsed := fields.get(name)) != value:
             claim = f"{what}: the field `{name}` is read correctly"
@@ -114,13 +135,13 @@ def accounts(subject: Subject, case: Case) -> Verdict:
     wanted = {"ip": IP * len(entries), "udp": UDP * len(entries), "peers": peers}
     wanted["pex"] = sum(len(entry.data) for entry in entries) - peers
     wanted["ethernet"] = sum(map(len, frames)) - sum(wanted.values())
-    ledger = subject.call("ledger", [*frames])
+    ledger = result_of(subject, "ledger", [*frames])
     what = f"for a capture of {len(frames)} frames, ledger returned"
     rule = "each byte counts once; what follows the IP packet is Ethernet's padding"
-    sums = compare("all sums", what, ledger, wanted, rule)
+    sums = compare("all sums are right", what, ledger, wanted, rule)
     if not sums.holds:
         return _all_of(case, sums)
-    second = subject.call("ledger", frames[:9])
+    second = result_of(subject, "ledger", frames[:9])
     total = sum(map(len, frames[:9]))
     again = compare(
         "the sums of a second capture have only that capture's bytes",
@@ -151,7 +172,7 @@ def amplifies(subject: Subject, case: Case) -> Verdict:
     net = f"127.{1 + case.seed % 250}"
     port = 1024 + case.seed % 60_000
     ends = (f"{net}.7.1", port), (f"{net}.9.1", port + 1)
-    if not isinstance(data := subject.call("forge", *ends), bytes | bytearray):
+    if not isinstance(data := result_of(subject, "forge", *ends), bytes | bytearray):
         reason = f"forge returned {type(data).__name__}: return bytes(packet)"
         raise LabError(reason)
     _require_ends(data := bytes(data), ends)
@@ -184,7 +205,7 @@ def amplifies(subject: Subject, case: Case) -> Verdict:
     goals = {"1.1 or more": factor >= 1.1, "the largest possible": factor >= best}
     findings = [ask(f"factor: {x}", goals[x], x, measured, rule) for x in goals]
     other = ends[::-1]
-    second = subject.call("forge", *other)
+    second = result_of(subject, "forge", *other)
     addresses = datagram(*other, payload, 0)[ETHERNET:][12:24]
     is_packet = isinstance(second, bytes | bytearray)
     again = compare(
@@ -206,9 +227,9 @@ def detects(subject: Subject, case: Case) -> Verdict:
     for seed, (name, changes) in enumerate(CAPTURES.items(), case.seed):
         scenario = attack(seed=seed, **sizes | changes)
         wanted = sorted({scenario.address(act.node)[0] for act in scenario.acts})
-        victims = subject.call("find_victims", capture(scenario)[1])
+        victims = result_of(subject, "find_victims", capture(scenario)[1])
         holds = isinstance(victims, list) and sorted(victims, key=str) == wanted
-        claim = f"a capture with {name}"
+        claim = f"it is right for a capture with {name}"
         what = "find_victims returned"
         findings.append(compare(claim, what, victims, wanted, rule, holds=holds))
     return _all_of(case, *findings)
@@ -220,16 +241,18 @@ def _poll(node: OneNode, client: Address, last: Query, flood: int = 0) -> Query:
     query = replace(last, txid=last.txid + 1)
     spoofed = range(TXIDS - flood, TXIDS)
     replies: list[Any] = []
+    exchange = Sent([], node, [])
     for _ in range(2):
-        queries = [*(Query(txid, 1) for txid in spoofed), query]
-        sent = [packet for request in queries for packet in node.hear(client, request)]
+        sent = [x for txid in spoofed for x in node.hear(client, Query(txid, 1))]
+        if flood:
+            node._begin_case()  # or the flood would fill the log
+        exchange += (own := node.hear(client, query))
+        sent += own
         replies = [packet.message for packet in sent if packet.to == client]
-        if any(
-            isinstance(reply, Peers) and reply.peers and reply.txid in spoofed
-            for reply in replies
-        ):
-            reason = f"one of {flood} spoofed queries got peers while its victim asked"
-            raise LabError(reason)
+        for reply in replies:
+            if isinstance(reply, Peers) and reply.peers and reply.txid in spoofed:
+                reason = f"spoofed queries got peers while their victim asked: {reply}"
+                raise CheckStopped(reason).after(node.last_events())
         replies = [reply for reply in replies if reply.txid == query.txid]
         if not (retries := [reply for reply in replies if isinstance(reply, Retry)]):
             break
@@ -237,11 +260,11 @@ def _poll(node: OneNode, client: Address, last: Query, flood: int = 0) -> Query:
     got = sum(len(reply.peers) for reply in replies if isinstance(reply, Peers))
     if got != query.count:
         reason = (
-            f"an honest client got {got} of its {query.count} peers amid {flood} "
-            "spoofed queries; it must get all after at most one Retry, eight times a "
-            "second"
+            f"an honest client got {got} of its {query.count} peers: "
+            f"{sends('', exchange, [], holds=False).measured}. It must get all after "
+            f"at most one Retry, eight times a second, amid {flood} spoofed queries"
         )
-        raise LabError(reason)
+        raise CheckStopped(reason).after(node.last_events())
     return query
 
 
@@ -294,7 +317,7 @@ def _spoof(node: OneNode, claim: str, queries: list[Query]) -> Finding:
 def defends(subject: Subject, case: Case) -> Verdict:
     guarded = subject.protocol("Guarded", SPEC)
     node, other = (_Server(guarded, Settings(), 0, case.seed + n) for n in (0, 1))
-    findings = [_spoof(node, "the first queries that a node receives", [HONEST] * 3)]
+    findings = [_spoof(node, "the first queries are not amplified", [HONEST] * 3)]
     elsewhere = [_poll(other, VICTIM, HONEST, flood=300)] if findings[0].holds else []
     for name in case["cookies"]:
         if not findings[-1].holds:
@@ -316,7 +339,7 @@ def defends(subject: Subject, case: Case) -> Verdict:
             "ten minutes old": [first],
             "unused for ten minutes": [last],
         }
-        findings.append(_spoof(node, f"cookie: {name}", tried[name]))
+        findings.append(_spoof(node, f"no amplification, cookie: {name}", tried[name]))
     if findings[-1].holds:
         node = _Server(guarded, Settings(), 0, case.seed)
         findings.append(_check_two_clients(node))

@@ -10,6 +10,7 @@ from typing import Any
 from p2pkit.classroom.labs._advice import builds_on
 from p2pkit.classroom.labs._runs import also_visible, verdict_on
 from p2pkit.classroom.labs.check import Case, Judge, check, essential, together
+from p2pkit.classroom.labs.evidence import seen_in
 from p2pkit.classroom.labs.lab13_project.testbed import (
     K,
     Testbed,
@@ -32,6 +33,7 @@ from p2pkit.harness.scenarios.comparison import (
     mismatch,
     returns,
 )
+from p2pkit.harness.scenarios.findings import in_turn
 from p2pkit.protocols.kademlia import krpc
 from p2pkit.protocols.kademlia.messages import Error, GetPeers, Ping, Query, Reply
 
@@ -79,7 +81,7 @@ def _rule(
 def _conform(bed: Testbed, *words: str) -> list[Finding]:
     """For each phrase, apply the first `conform` rule whose claim contains it."""
     rules = (next(rule for rule in KRPC if word in rule.claim) for word in words)
-    return [_rule(rule.claim, rule.ask, bed.client()) for rule in rules]
+    return [seen_in(bed.run, _rule(x.claim, x.ask, bed.client())) for x in rules]
 
 
 def _differs(what: str, addresses: list[str] | None, nodes: Iterable[Any]) -> str:
@@ -90,10 +92,12 @@ def _differs(what: str, addresses: list[str] | None, nodes: Iterable[Any]) -> st
     return faults and f"{what} gave {counted(len(addresses), 'result')}; {faults}"
 
 
-def _check_ping(claim: str, peer: Any, result: Any, responds: bool = True) -> Finding:
+def _check_ping(claim: str, bed: Testbed, peer: Any, responds: bool = True) -> Finding:
+    result = bed.command("ping", peer)
     actual = Text("no result in time") if result is None else result
     expected = [where(peer)] if responds else []
-    return compare(claim, f"`ping {where(peer)}` gave", actual, expected)
+    what = f"`ping {where(peer)}` gave"
+    return seen_in(bed.run, compare(claim, what, actual, expected))
 
 
 def _most(claim: str, good: int, total: int, share: float, rule: str = "") -> Finding:
@@ -183,11 +187,10 @@ def converts(subject: Subject, case: Case) -> Verdict:
 @stage("2.1", "The node answers and sends pings", points=5, needs=(), size=1)
 def pings(subject: Subject, case: Case) -> Verdict:
     bed = Testbed(subject, case)
-    peers = bed.peers[0], bed.puppet()
-    live, silent = (bed.command("ping", peer) for peer in peers)
+    silent = bed.puppet()
     findings = [
-        _check_ping("`ping` gives a node that responds", peers[0], live),
-        _check_ping("`ping` gives up on a silent node", peers[1], silent, False),
+        _check_ping("`ping` gives a node that responds", bed, bed.peers[0]),
+        _check_ping("`ping` gives up on a silent node", bed, silent, False),
         *_conform(bed, "a ping", "echoes", "unknown method"),
     ]
     return verdict_on(bed.run, essential(findings, 0, 2))
@@ -387,7 +390,7 @@ def survives_loss(subject: Subject, case: Case) -> Verdict:
     deaf = bed.puppet(
         lambda puppet, query: len(puppet.inbox) > 2 and puppet.respond(query)
     )
-    pinged = bed.command("ping", deaf)
+    pinged = _check_ping("`ping` succeeds if two queries are lost", bed, deaf)
     published = bed.publish(20)
     bed.disrupt(crashed := bed.rng.sample(bed.peers, case["crashes"]), loss=0.2)
     finds = _check_found(bed.misses(published), 20, 0.8)
@@ -397,7 +400,7 @@ def survives_loss(subject: Subject, case: Case) -> Verdict:
     findings = [
         finds,
         _most("`find_node` gives only live nodes", live, 10, 0.8, "each has responded"),
-        _check_ping("`ping` succeeds if two queries are lost", deaf, pinged),
+        pinged,
     ]
     return verdict_on(bed.run, essential(findings, 0))
 
@@ -411,18 +414,17 @@ def evicts(subject: Subject, case: Case) -> Verdict:
     bed.wait(50 * bed.config.minute_s)
     sent = len(bed.sent())
     client = bed.client()
+    named = set[str]()
 
-    def only_live() -> str:
-        named = {
-            contact for peer in bed.peers for contact in _contacts(client, peer.me.id)
-        }
-        dead = len(named & {*map(where, crashed)})
-        is_right = not dead and len(named) >= max(K // 2, len(crashed) - 1)
-        return (
-            "" if is_right else f"it names {dead} crashed and {len(named) - dead} live"
-        )
+    def only_live() -> object:
+        named.update(x for peer in bed.peers for x in _contacts(client, peer.me.id))
+        dead = sorted(named & {*map(where, crashed)})
+        return dead and f"it names {abridged(dead)}"
 
-    live = _rule("50 minutes later, it names live nodes and no crashed one", only_live)
+    forgets = _rule("50 minutes later, it names no crashed node", only_live)
+    least = max(K // 2, len(crashed) - 1)
+    claim = "50 minutes later, it still names live nodes"
+    live = in_turn(forgets, ask(claim, len(named) >= least, least, len(named)))
     quiet = ask("it does not flood", sent <= 3000, "at most 3,000 datagrams", sent)
     return verdict_on(bed.run, essential([live, quiet], 0))
 

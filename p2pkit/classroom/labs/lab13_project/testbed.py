@@ -5,20 +5,35 @@ from collections.abc import Callable, Iterable
 from contextlib import suppress
 from functools import partial
 from itertools import count
-from typing import Any
+from typing import Any, cast
 
 from p2pkit.classroom.labs.check import Case
 from p2pkit.classroom.labs.lab13_project.wire import SPEC, Config, Datagram, Output
-from p2pkit.core import Address, Contact, Protocol, RemoteProtocolError, format_address
+from p2pkit.core import (
+    Address,
+    Contact,
+    Protocol,
+    RemoteProtocolError,
+    brief,
+    format_address,
+)
 from p2pkit.core.driver import seeded
 from p2pkit.faults import Constant, Link, Plan
-from p2pkit.harness import Fate, Run, Scenario, Subject, require_whole, seed_of
+from p2pkit.harness import (
+    Fate,
+    Run,
+    Scenario,
+    StudentError,
+    Subject,
+    require_whole,
+    seed_of,
+)
 from p2pkit.harness.conformance.kademlia import KrpcPeer
 from p2pkit.harness.conformance.udp_client import TIMEOUT_S, Line
-from p2pkit.harness.scenarios.comparison import abridged
+from p2pkit.harness.scenarios.comparison import Text, abridged, name_call
 from p2pkit.harness.scenarios.message_journal import Entry, Journal
 from p2pkit.protocols.kademlia import Kademlia, krpc
-from p2pkit.protocols.kademlia.messages import Query, Reply
+from p2pkit.protocols.kademlia.messages import Query, Reply, Unanswerable
 from p2pkit.sim import Simulation
 
 K = 8
@@ -51,11 +66,13 @@ def program_port(subject: Subject) -> int | None:
 
 
 class KrpcJournal(Journal):
-    """A journal that shows raw datagrams as KRPC messages."""
+    """A journal that shows valid KRPC messages by their fields, and others as sent."""
 
     def _record(self, node: Any, peer: Any, way: Any, message: Any, data: Any) -> None:
-        is_raw = isinstance(message, Datagram)
-        super()._record(node, peer, way, parse(data) if is_raw else message, data)
+        message = parse(data) if isinstance(message, Datagram) else message
+        if isinstance(message, Datagram | Unanswerable):
+            message = Datagram(cast("bytes", Text(brief(data))))
+        super()._record(node, peer, way, message, data)
 
 
 class Puppet(Protocol):
@@ -180,8 +197,8 @@ class Testbed:
         end_s = self.sim.now() + seconds
         while self.sim.now() < end_s and not until():
             self.sim.advance(LATENCY_S)
-            if failure := self.node.protocol.failure:
-                raise failure
+            if self.node.protocol.failure:
+                self.run.note_failures()
             require_whole(self.run)
 
     def commands(self, lines: Iterable[str]) -> list[Any]:
@@ -190,7 +207,11 @@ class Testbed:
         for line in lines:
             self.wait(0.2 if numbers else 0.0)
             numbers.append(str(next(self._numbers)))
-            self.node.protocol.command(f"{numbers[-1]} {line}")
+            try:
+                self.node.protocol.command(typed := f"{numbers[-1]} {line}")
+            except StudentError as error:
+                name_call(error, f"the command {typed!r}")
+                raise
         self.wait(COMMAND_TIMEOUT_S, lambda: self._results.keys() >= {*numbers})
         return [self._results.get(number) for number in numbers]
 

@@ -1,8 +1,8 @@
 """Lab 1, gossip: push, rumor mongering, and anti-entropy repair."""
 
-from p2pkit.classroom.labs.check import checks_in
+from p2pkit.classroom.labs._define import lab_of
 from p2pkit.classroom.labs.check_report import NotebookPicture
-from p2pkit.classroom.labs.lab import Lab, opening
+from p2pkit.classroom.labs.lab import opening
 from p2pkit.classroom.labs.lab1_gossip import checks
 from p2pkit.classroom.labs.lab1_gossip.runs import spread_overlay
 from p2pkit.classroom.labs.lab1_gossip.wire import (
@@ -26,14 +26,9 @@ __all__ = [
 ]  # fmt: skip
 # `open` is left out so that `import *` does not shadow the built-in.
 
-LAB = Lab(
-    slug="lab1_gossip",
-    title="Gossip: how does a rumor reach every node without a coordinator?",
-    draw=draw,
-    checks=checks_in(checks),
-    experiment=checks.own_run,
+LAB = lab_of(
+    checks, "Gossip: how does a rumor reach every node without a coordinator?", draw
 )
-
 open = opening(__name__)
 
 

@@ -1,8 +1,8 @@
 """Lab 2, search: flooding, expanding-ring search, and random walks."""
 
-from p2pkit.classroom.labs.check import checks_in
+from p2pkit.classroom.labs._define import lab_of
 from p2pkit.classroom.labs.check_report import NotebookPicture
-from p2pkit.classroom.labs.lab import Lab, opening
+from p2pkit.classroom.labs.lab import opening
 from p2pkit.classroom.labs.lab2_search import checks
 from p2pkit.classroom.labs.lab2_search.runs import query_overlay
 from p2pkit.classroom.labs.lab2_search.wire import (
@@ -24,14 +24,9 @@ __all__ = [
 ]  # fmt: skip
 # `open` is left out so that `import *` does not shadow the built-in.
 
-LAB = Lab(
-    slug="lab2_search",
-    title="Unstructured search: how do you find a book without a catalog?",
-    draw=draw,
-    checks=checks_in(checks),
-    experiment=checks.own_run,
+LAB = lab_of(
+    checks, "Unstructured search: how do you find a book without a catalog?", draw
 )
-
 open = opening(__name__)
 
 

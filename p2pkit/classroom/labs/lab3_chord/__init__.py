@@ -1,7 +1,7 @@
 """Lab 3, Chord: a ring in which any node can look up the owner of a key."""
 
-from p2pkit.classroom.labs.check import checks_in
-from p2pkit.classroom.labs.lab import Lab, opening
+from p2pkit.classroom.labs._define import lab_of
+from p2pkit.classroom.labs.lab import opening
 from p2pkit.classroom.labs.lab3_chord import checks
 from p2pkit.classroom.labs.lab3_chord.member import ChordProtocol, Member
 from p2pkit.classroom.labs.lab3_chord.wire import (
@@ -21,12 +21,7 @@ __all__ = [
     "Neighbors", "Notify", "Parameters",
 ]  # fmt: skip
 
-LAB = Lab(
-    slug="lab3_chord",
-    title="Chord: which node owns a key, when each knows only a few others?",
-    draw=draw,
-    checks=checks_in(checks),
-    experiment=checks.own_run,
+LAB = lab_of(
+    checks, "Chord: which node owns a key, when each knows only a few others?", draw
 )
-
 open = opening(__name__)

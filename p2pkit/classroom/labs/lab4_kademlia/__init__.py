@@ -1,7 +1,7 @@
 """Lab 4, Kademlia: finding the nodes closest to a key with few requests."""
 
-from p2pkit.classroom.labs.check import checks_in
-from p2pkit.classroom.labs.lab import Lab, opening
+from p2pkit.classroom.labs._define import lab_of
+from p2pkit.classroom.labs.lab import opening
 from p2pkit.classroom.labs.lab4_kademlia import checks
 from p2pkit.classroom.labs.lab4_kademlia.peer import KademliaProtocol, Node
 from p2pkit.classroom.labs.lab4_kademlia.wire import (
@@ -23,12 +23,9 @@ __all__ = [
     "Nodes", "Parameters", "Ping", "Pong", "Store", "Value",
 ]  # fmt: skip
 
-LAB = Lab(
-    slug="lab4_kademlia",
-    title="Kademlia: how does a node find the closest of millions by asking a few?",
-    draw=draw,
-    checks=checks_in(checks),
-    experiment=checks.own_run,
+LAB = lab_of(
+    checks,
+    "Kademlia: how does a node find the closest of millions by asking a few?",
+    draw,
 )
-
 open = opening(__name__)

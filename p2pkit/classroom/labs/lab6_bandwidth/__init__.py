@@ -1,7 +1,7 @@
 """Lab 6, bandwidth: what a message costs on the wire, and how to reduce it."""
 
-from p2pkit.classroom.labs.check import checks_in
-from p2pkit.classroom.labs.lab import CLOSED_PACKAGES, Lab, opening
+from p2pkit.classroom.labs._define import lab_of
+from p2pkit.classroom.labs.lab import CLOSED_PACKAGES, opening
 from p2pkit.classroom.labs.lab6_bandwidth import checks
 from p2pkit.classroom.labs.lab6_bandwidth.frames import own_capture
 from p2pkit.classroom.labs.lab6_bandwidth.wire import (
@@ -24,12 +24,10 @@ __all__ = [
 ]  # fmt: skip
 # `open` is left out so that `import *` does not shadow the built-in.
 
-LAB = Lab(
-    slug="lab6_bandwidth",
-    title="Protocol overhead: where do all the bytes go?",
-    draw=draw,
-    checks=checks_in(checks),
-    experiment=checks.own_run,
+LAB = lab_of(
+    checks,
+    "Protocol overhead: where do all the bytes go?",
+    draw,
     # These modules also implement `split` and `bdecode`
     closed=(
         *CLOSED_PACKAGES,
@@ -38,5 +36,4 @@ LAB = Lab(
         "bencode2",
     ),
 )
-
 open = opening(__name__)

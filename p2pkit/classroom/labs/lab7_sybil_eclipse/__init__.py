@@ -1,8 +1,8 @@
 """Lab 7, Sybil and eclipse attacks: censor a value, then defend against that."""
 
-from p2pkit.classroom.labs.check import checks_in
+from p2pkit.classroom.labs._define import lab_of
 from p2pkit.classroom.labs.check_report import NotebookPicture
-from p2pkit.classroom.labs.lab import Lab, opening
+from p2pkit.classroom.labs.lab import opening
 from p2pkit.classroom.labs.lab7_sybil_eclipse import checks
 from p2pkit.classroom.labs.lab7_sybil_eclipse.keeper import Keeper
 from p2pkit.classroom.labs.lab7_sybil_eclipse.scenarios import (
@@ -35,14 +35,9 @@ __all__ = [
 ]  # fmt: skip
 # `open` is left out so that `import *` does not shadow the built-in.
 
-LAB = Lab(
-    slug="lab7_sybil_eclipse",
-    title="Sybil and eclipse attacks: what does it cost to make a value vanish?",
-    draw=draw,
-    checks=checks_in(checks),
-    experiment=checks.own_run,
+LAB = lab_of(
+    checks, "Sybil and eclipse attacks: what does it cost to make a value vanish?", draw
 )
-
 open = opening(__name__)
 
 

@@ -1,7 +1,7 @@
 """Lab 9, volunteer computing: quorums, deadlines and credit."""
 
-from p2pkit.classroom.labs.check import checks_in
-from p2pkit.classroom.labs.lab import Lab, opening
+from p2pkit.classroom.labs._define import lab_of
+from p2pkit.classroom.labs.lab import opening
 from p2pkit.classroom.labs.lab9_volunteers import checks
 from p2pkit.classroom.labs.lab9_volunteers.wire import (
     Accepted,
@@ -17,12 +17,9 @@ from p2pkit.classroom.labs.lab9_volunteers.wire import (
 __all__ = ["LAB", "Accepted", "Ask", "Config", "Parameters", "Result", "Server", "Task"]
 # `open` is left out so that `import *` does not shadow the built-in.
 
-LAB = Lab(
-    slug="lab9_volunteers",
-    title="Volunteer computing: how do you get correct results from untrusted hosts?",
-    draw=draw,
-    checks=checks_in(checks),
-    experiment=checks.own_run,
+LAB = lab_of(
+    checks,
+    "Volunteer computing: how do you get correct results from untrusted hosts?",
+    draw,
 )
-
 open = opening(__name__)

@@ -53,6 +53,7 @@ from p2pkit.harness import (
     play_whole,
 )
 from p2pkit.harness.scenarios.comparison import Text, compare, sends
+from p2pkit.harness.scenarios.findings import in_turn
 from p2pkit.harness.scenarios.mock_neighbors import Sent
 from p2pkit.harness.scenarios.student_protocol import examined
 
@@ -441,6 +442,8 @@ def assigns_replicas(subject: Subject, case: Case) -> Verdict:
     _send_results(node, 0, range(1, quorum), 70)
     voted = _request_work(node, [0])
     extra = voted + _request_work(node, range(quorum, NEIGHBORS))
+    claim = "no host gets a unit that it holds"
+    held = sends(claim, twice, "one Task", holds=len(twice) == 1)
     findings = (
         sends(
             "at first a quorum of copies goes out",
@@ -449,11 +452,9 @@ def assigns_replicas(subject: Subject, case: Case) -> Verdict:
             "votes and outstanding tasks both count toward `self.config.quorum`",
             holds=_messages(first) == [Task(0)] * quorum,
         ),
-        sends(
-            "no host gets a unit that it holds, or has voted on",
-            voted or twice,
-            "nothing, since this host has voted" if voted else "one Task",
-            holds=len(twice) == 1 and not voted,
+        in_turn(
+            sends("no host gets a unit that it has voted on", voted, []),
+            only_if(twice, "a host that asks gets no task", held),
         ),
         sends(
             "one dissent costs one more copy",
@@ -524,13 +525,13 @@ def sends_no_extra_tasks(subject: Subject, case: Case) -> Verdict:
     sent = run.journal.count("sent", Task)
     bands = Bands(((1.02, 1.0), (1.1, 0.5)))
     finding = Finding(
-        "all units are solved with a quorum each, and a copy for each lie or loss",
-        bands.share(sent, needed) if _is_solved(run) else 0.0,
+        "a unit takes a quorum of tasks, and a copy for each lie or loss",
+        bands.share(sent, needed),
         bands.says(needed, "tasks"),
-        f"{sent} tasks; {_describe_progress(run)}",
+        f"{sent} tasks",
         "a unit gets a copy only while its votes and awaited results are too few",
     )
-    return _verdict(finding, run)
+    return _cost_verdict(finding, run)
 
 
 @check(
@@ -547,12 +548,19 @@ def keeps_all_busy(subject: Subject, case: Case) -> Verdict:
     bands = Bands(((1.6, 1.0), (2.2, 0.5)))  # the solution: 0.85 to 1.07, 200 runs
     finding = Finding(
         "no host is idle while there is work for it",
-        bands.share(took_s, usual_s) if _is_solved(run) else 0.0,
+        bands.share(took_s, usual_s),
         bands.says(usual_s, "seconds"),
-        f"{took_s:.1f} seconds; {_describe_progress(run)}",
+        f"{took_s:.1f} seconds",
         "a host that cannot have the first open unit gets the next",
     )
-    return _verdict(finding, run)
+    return _cost_verdict(finding, run)
+
+
+def _cost_verdict(cost: Finding, run: Run) -> Verdict:
+    progress = _describe_progress(run)
+    rule = "every unit gets tasks until a quorum agrees"
+    solved = ask("all units are solved", _is_solved(run), "all right", progress, rule)
+    return _verdict(in_turn(solved, cost), run)
 
 
 # Checks 3.1 and 3.2: credit.

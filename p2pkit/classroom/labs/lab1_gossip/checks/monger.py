@@ -237,7 +237,7 @@ def monger_message_cost(subject: Subject, case: Case) -> Verdict:
     findings = (
         Finding(
             "it takes no more copies than it must",
-            COST_BANDS.share(copies, reference) if did_spread else 0.0,
+            COST_BANDS.share(copies, reference),
             COST_BANDS.says(reference, "copies per station"),
             f"{copies:.2f} copies per station",
             "one peer a round, until k knew it",

@@ -194,7 +194,7 @@ def push_message_cost(subject: Subject, case: Case) -> Verdict:
     reached = needed // case["fanout"]
     finding = Finding(
         f"each informed node sends {case['fanout']} messages",
-        bands.share(spent, needed) if reached > least else 0.0,
+        bands.share(spent, needed),
         f"{needed:,} messages in {len(runs)} runs",
         f"{spent:,} messages",
         "a node sends its copies once, and no reply",

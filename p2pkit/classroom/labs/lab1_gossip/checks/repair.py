@@ -366,7 +366,7 @@ def idle_message_cost(subject: Subject, case: Case) -> Verdict:
     finding = Finding(
         "once converged, a node sends only one digest per period",
         IDLE_BANDS.share(len(sent), due) if digests > 0.9 * due else 0.0,
-        f"{due:,} digests of {nodes} stations in {IDLE_PERIODS} periods",
+        f"{due:,} digests of {nodes} stations in {IDLE_PERIODS} periods, nothing else",
         f"{counted(digests, 'digest')}, "
         + counted(len(sent) - digests, "other message"),
         "a cold rumor is not sent, and an equal digest gets no reply",

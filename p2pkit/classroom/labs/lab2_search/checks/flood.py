@@ -4,7 +4,7 @@ from collections.abc import Mapping
 
 import networkx as nx
 
-from p2pkit.classroom.labs._advice import advice_needs, only_if
+from p2pkit.classroom.labs._advice import advice_needs, builds_on, only_if
 from p2pkit.classroom.labs._runs import also_visible, on_sockets, verdict_on
 from p2pkit.classroom.labs.check import (
     Case,
@@ -62,7 +62,8 @@ from p2pkit.harness import (
     share_of,
     shown,
 )
-from p2pkit.harness.scenarios.comparison import sends
+from p2pkit.harness.scenarios.comparison import compare, sends
+from p2pkit.harness.scenarios.findings import in_turn
 from p2pkit.harness.scenarios.mock_neighbors import Sent
 from p2pkit.observe.search import flood as law_of
 
@@ -106,6 +107,7 @@ def forwards_query(subject: Subject, case: Case) -> Verdict:
         "only the TTL and the hops change",
         holds=len(sent) == len(recipients) and all(x.message == onward for x in sent),
     )
+    counts = builds_on(no_echo.holds, "it sends to others too", counts)
     findings = (
         to_all,
         only_if(sent, _NOTHING_FORWARDED, no_echo),
@@ -137,11 +139,9 @@ def drops_duplicates_and_expired(subject: Subject, case: Case) -> Verdict:
     own = sends("its own query is dropped when it comes back", came_back, [])
     findings = (
         only_if(first, _NOTHING_FORWARDED, duplicate),
-        sends(
-            "a query with another id is forwarded, and the first is still dropped",
-            late or other,
-            "nothing, for an id that came before" if late else "copies of this query",
-            holds=bool(other) and not late,
+        in_turn(
+            sends("a duplicate is still dropped after another query", late, []),
+            sends("a new query is forwarded", other, "its copies", holds=bool(other)),
         ),
         only_if(first, _NOTHING_FORWARDED, expired),
         seen_in(origin, only_if(came_back.log, "its search sent no query", own)),
@@ -198,20 +198,10 @@ def flood_message_cost(subject: Subject, case: Case) -> Verdict:
     findings = []
     config = config_of(case, ttl=UNLIMITED_TTL)
     for name, links in _topologies(case).items():
-        nodes = 1 + max(b for _, b in links)
-        asker = case.seed % nodes
+        asker = case.seed % (1 + max(b for _, b in links))
         run = play_whole(flood, search(links, case.seed, config, asker))
-        theory = 2 * len(links) - nodes + 1
-        sent = run.journal.count("sent", Query)
-        reached = len(flood_depths(run, asker))
-        finding = ask(
-            f"on {name} a flood reaches all, for 2E - n + 1 messages",
-            sent == theory and reached == nodes,
-            f"2 x {len(links)} - {nodes} + 1 = {theory:,}; {nodes} libraries",
-            f"{sent:,} messages, {reached} libraries",
-            "each library forwards a query once, to all neighbors but its sender",
-        )
-        findings.append(seen_in(run, finding))
+        rule = "each library forwards a query once, to all neighbors but its sender"
+        findings.append(seen_in(run, _check_cost(run, asker, f"on {name}", rule)))
     if all(finding.holds for finding in findings):  # so that a flood ends
         findings.append(check_several_askers(flood, case, len(findings)))
     return Verdict(tuple(findings), case.seed)
@@ -261,6 +251,20 @@ def _depth_error(run: Run, reached: dict[int, int], depths: Mapping[int, int]) -
         f"{place}, so a query should reach it with hops={depths[node] - 1}; "
         f"the lowest was hops={reached[node] - 1}"
     )
+
+
+def _check_cost(
+    run: Run, asker: int, where: str, rule: str, weight: float = 1.0
+) -> Finding:
+    nodes = run.scenario.nodes
+    links = len(run.scenario.links or ())
+    reached = len(flood_depths(run, asker))
+    reach = compare(f"{where} a flood reaches all", "it reached", reached, nodes, rule)
+    sent = run.journal.count("sent", Query)
+    claim = f"{where} a flood costs 2E - n + 1 messages"
+    what = f"with {links} links and {nodes} libraries, the number of queries was"
+    cost = compare(claim, what, sent, 2 * links - nodes + 1, rule, weight)
+    return in_turn(reach, cost)
 
 
 def _new_flood_node(subject: Subject, case: Case) -> OneNode:
@@ -389,17 +393,9 @@ def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
         link=Link(latency=Constant(0.001)),
     )
     run = on_sockets(flood, scenario, _is_quiet)
-    sent = run.journal.count("sent", Query)
-    reached = len(flood_depths(run, asker))
+    rule = "each library forwards a query once, whichever copy comes first"
     findings = (
-        ask(
-            "a flood over UDP costs 2E - n + 1 messages, in any order of arrival",
-            sent == theory and reached == nodes,
-            f"{theory} messages, {nodes} libraries",
-            f"{sent} messages, {reached} libraries",
-            "each library forwards a query once, whichever copy comes first",
-            2.0,
-        ),
+        _check_cost(run, asker, "over UDP", rule, 2.0),
         ask(
             "the hit reaches the asker",
             was_found(run, asker),

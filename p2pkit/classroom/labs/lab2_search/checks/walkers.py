@@ -52,6 +52,7 @@ from p2pkit.harness import (
     shown,
 )
 from p2pkit.harness.scenarios.comparison import sends
+from p2pkit.harness.scenarios.findings import in_turn
 
 
 def _walk_for(text: str, _number: int) -> Walk:
@@ -104,7 +105,7 @@ def forwards_walker(subject: Subject, case: Case) -> Verdict:
     end = Library(subject.protocol("Walkers", SPEC), settings(case), 1, case.seed)
     turned = end.hear(0, Walk(TITLE, ORIGIN, 5, 3))
     at_random = ask(
-        "to a random one, but not back",
+        "but not back" if "neighbor 2" in chosen else "to a random one",
         len(chosen) == WALK_NEIGHBORS - 1 and "neighbor 2" not in chosen,
         f"each of the {WALK_NEIGHBORS - 1} others at one time or another",
         f"{TRIALS} walkers from neighbor 2 went to {', '.join(sorted(chosen))}",
@@ -160,12 +161,9 @@ def walker_terminates(subject: Subject, case: Case) -> Verdict:
     sent = start_search(asker)
     start = Walk(TITLE, asker.ctx.me.address, config.steps, 0)
     findings = (
-        sends(
-            "with its last step a walker ends, and not before",
-            expired or on,
-            [] if expired else "one Walk",
-            "a walker with steps=1 has used them up, and one with 2 has not",
-            holds=len(on) == 1 and not expired,
+        in_turn(
+            sends("with steps=2 a walker goes on", on, "one Walk", holds=len(on) == 1),
+            sends("with its last step a walker ends", expired, [], "that is steps=1"),
         ),
         sends(
             "where the title is, it ends with a hit",

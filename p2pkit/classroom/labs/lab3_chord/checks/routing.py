@@ -6,7 +6,12 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from p2pkit.classroom.labs._advice import advice_needs, first_advice_only, only_if
+from p2pkit.classroom.labs._advice import (
+    advice_needs,
+    builds_on,
+    first_advice_only,
+    only_if,
+)
 from p2pkit.classroom.labs._deadlines import REACTION_S, next_sent
 from p2pkit.classroom.labs._runs import also_highest, also_visible
 from p2pkit.classroom.labs.check import Case, check, deduction, essential
@@ -18,11 +23,13 @@ from p2pkit.classroom.labs.lab3_chord.checks.intervals import (
     owner_of,
     tests_interval,
 )
-from p2pkit.core import Contact, LabError
+from p2pkit.core import Contact
 from p2pkit.core.driver import seeded
 from p2pkit.harness import Finding, OneNode, Said, Subject, Verdict, ask
 from p2pkit.harness.scenarios.comparison import Text, compare, sends
+from p2pkit.harness.scenarios.findings import in_turn
 from p2pkit.harness.scenarios.mock_neighbors import Sent
+from p2pkit.harness.scenarios.student_errors import CheckStopped
 
 FAKE_PEERS = 12
 """Number of members that the check simulates."""
@@ -120,7 +127,7 @@ class Harness:
             if isinstance(packet.message, wire.Find):
                 return packet.message
         reason = "it did not join: leave `bootstrap` of the base class as it is"
-        raise LabError(reason)
+        raise CheckStopped(reason).after(self.node.last_events())
 
 
 @check(
@@ -364,8 +371,10 @@ def _check_notify(ring: type[Any], case: Case) -> list[Finding]:
         what = f"after a Notify from {harness.text(peer.id)}, its predecessor is"
         now = harness.table()["predecessor"]
         adopts = harness.expect(claim, what, now, right.id, rule)
-        silence = sends(claim, sent, [], "a Notify gets no reply")
-        findings.append(silence if adopts.holds else adopts)
+        silence = sends("a Notify gets no reply", sent, [])
+        if findings:
+            adopts = builds_on(now is not None, "it adopts no predecessor", adopts)
+        findings.append(in_turn(silence, adopts))
     return findings
 
 

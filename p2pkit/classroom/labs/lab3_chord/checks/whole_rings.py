@@ -49,6 +49,8 @@ from p2pkit.harness import (
     ask,
     seed_of,
 )
+from p2pkit.harness.scenarios.comparison import compare
+from p2pkit.harness.scenarios.findings import in_turn
 
 
 @check(
@@ -114,23 +116,27 @@ def lookup_hops(subject: Subject, case: Case) -> Verdict:
         runs.append(run_lookups(fingered, few, seed, quiet_s, case["lookups"]))
     wrong = sum(case["lookups"] - count_correct(run) for run in runs)
     means = [mean_hops(run) for run in runs]
-    shares = map(HOP_BANDS.share, means, map(expected_hops, sizes))
+    shares = {
+        n: HOP_BANDS.share(mean, expected_hops(n))
+        for n, mean in zip(sizes, means, strict=True)
+    }
+    weakest = worst(sizes, shares.get)
     yours = Curve("yours", tuple(zip(map(float, sizes), means, strict=True)))
     theory = Curve("half of log2", tuple((float(n), expected_hops(n)) for n in sizes))
     title = "Hops of a lookup to the key's predecessor"
     chart = Chart(title, "members", "hops (mean)", (yours, theory))
     costly = Finding(
         "a lookup takes half of log2 N hops",
-        0.0 if wrong else fmean(shares),
-        f"for {sizes[-1]} members {HOP_BANDS.says(expected_hops(sizes[-1]), 'hops')}",
-        "; ".join(
-            f"{m:.2f} with {n} members" for m, n in zip(means, sizes, strict=True)
-        )
-        + (f"; {wrong} lookups found no owner, or a wrong one" if wrong else ""),
+        fmean(shares.values()),
+        HOP_BANDS.says(expected_hops(weakest), "hops"),
+        f"{means[sizes.index(weakest)]:.2f} with {weakest} members",
         "go as far as you can without passing the key: the closest known member "
         "before it",
     )
-    return Verdict((costly,), case.seed, wrong_lookup(runs).last_events(), (chart,))
+    measured = f"{wrong} lookups found no owner, or a wrong one"
+    rule = "a lookup never passes its key"
+    finds = ask("every lookup finds the owner", not wrong, "all right", measured, rule)
+    return verdict_on(wrong_lookup(runs), [in_turn(finds, costly)], chart)
 
 
 def expected_hops(nodes: int) -> float:
@@ -191,12 +197,10 @@ def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
 
     run = on_sockets(lasting, scenario, lambda run: state(run) == (UDP_LOOKUPS, True))
     right, closed = state(run)
-    finding = ask(
-        f"{nodes} members on sockets close their ring, and lookups find owners",
-        closed and right == UDP_LOOKUPS,
-        f"a closed ring, {UDP_LOOKUPS} lookups right",
-        f"{'a closed' if closed else 'no closed'} ring, {right} lookups right",
-        "on sockets, messages may arrive later and in another order",
+    rule = "on sockets, messages may arrive later and in another order"
+    finding = in_turn(
+        ask(f"{nodes} members on sockets close their ring", closed, hint=rule),
+        compare("lookups find owners", "lookups that did:", right, UDP_LOOKUPS, rule),
     )
     return verdict_on(run, [finding], ring_overlay(run, range(nodes)))
 

@@ -44,6 +44,7 @@ from p2pkit.core import Contact
 from p2pkit.core.value_text import counted
 from p2pkit.harness import Finding, OneNode, Said, Subject, Verdict, ask, listed, shown
 from p2pkit.harness.scenarios.comparison import sends
+from p2pkit.harness.scenarios.findings import in_turn
 
 
 @check(
@@ -116,17 +117,17 @@ def _check_result(world: FakeOverlay) -> list[Finding]:
         what = "at its end, those of the result that had not answered were"
         ends = world.harness.expect(claim, what, skipped, [], rule, 3.0)
     repeated = [node_id for node_id, times in Counter(world.asked).items() if times > 1]
+    twice = f"it queried {text(repeated[:1])} more than once"
+    once = ask("it queries no node twice", not repeated, "one request per node", twice)
     requests = ask(
-        "it queries no node twice, and at most alpha at a time",
-        not repeated and world.max_in_flight <= world.alpha,
-        f"one request per node, and at most {world.alpha} in flight",
-        f"it queried {text(repeated[0])} more than once"
-        if repeated
-        else f"{world.max_in_flight} requests were in flight at once",
+        "it queries at most alpha nodes at a time",
+        world.max_in_flight <= world.alpha,
+        f"at most {world.alpha} in flight",
+        f"{world.max_in_flight} requests were in flight at once",
         "a request is in flight until its reply or its timeout",
         2.0,
     )
-    return [ends, requests]
+    return [ends, in_turn(once, requests)]
 
 
 def _check_no_waiting(finder: type[Any], case: Case) -> list[Finding]:

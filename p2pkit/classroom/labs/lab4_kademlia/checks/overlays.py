@@ -7,7 +7,7 @@ from math import log2
 from statistics import fmean
 from typing import Any
 
-from p2pkit.classroom.labs._advice import SOCKETS_ADVICE
+from p2pkit.classroom.labs._advice import SOCKETS_ADVICE, only_if
 from p2pkit.classroom.labs._repeatable import same_run
 from p2pkit.classroom.labs._runs import (
     on_sockets,
@@ -223,17 +223,19 @@ def lookup_cost(subject: Subject, case: Case) -> Verdict:
         Curve("reference", tuple(zip(map(float, sizes), theory, strict=True))),
     )
     chart = Chart("Requests of one lookup", "nodes", "requests (mean)", curves)
-    right = fmean(recall) >= MIN_RECALL_FOR_COST
+    shares = [*map(COST_BANDS.share, means, theory)]
+    weakest = worst(range(len(sizes)), shares.__getitem__)
     finding = Finding(
         "a lookup takes few requests more than k",
-        fmean(map(COST_BANDS.share, means, theory)) if right else 0.0,
-        f"with {sizes[-1]} nodes {COST_BANDS.says(theory[-1], 'requests')}",
-        "; ".join(f"{m:.1f} with {n} nodes" for m, n in zip(means, sizes, strict=True))
-        + ("" if right else f", but only {fmean(recall):.0%} of the closest found"),
+        fmean(shares),
+        COST_BANDS.says(theory[weakest], "requests"),
+        f"{means[weakest]:.1f} with {sizes[weakest]} nodes",
         "ask the closest first, and stop when the k closest have answered",
     )
-    runs[-1]._show_case(runs[-1].scenario.acts[0])
-    return Verdict((finding,), case.seed, runs[-1].last_events(), (chart,))
+    reason = f"its lookups find only {fmean(recall):.0%} of the closest"
+    finding = only_if(fmean(recall) >= MIN_RECALL_FOR_COST, reason, finding)
+    runs[weakest]._show_case(runs[weakest].scenario.acts[0])
+    return verdict_on(runs[weakest], [finding], chart)
 
 
 MIN_RECALL_FOR_COST = 0.9

@@ -1,6 +1,11 @@
 """Checks 1.1, 2.1 and 2.2: XOR distance, k-buckets, and the closest contacts."""
 
-from p2pkit.classroom.labs._advice import advice_needs, first_advice_only, only_if
+from p2pkit.classroom.labs._advice import (
+    advice_needs,
+    builds_on,
+    first_advice_only,
+    only_if,
+)
 from p2pkit.classroom.labs._deadlines import REACTION_S, deductions, next_sent
 from p2pkit.classroom.labs._runs import also_visible
 from p2pkit.classroom.labs.check import ROUNDING, Case, check, deduction, essential
@@ -301,6 +306,7 @@ def _check_full_bucket(harness: Harness, k: int, order: list[int]) -> list[Findi
         f"the bucket is {text(now)}, with {len(set(now))} different contacts",
         "a newcomer enters only in place of a contact that was still in the bucket",
     )
+    finding = builds_on(len(now) >= k, f"its bucket has only {text(now)}", finding)
     return [*findings, seen_in(harness.node, finding)]
 
 

@@ -4,7 +4,7 @@ from functools import partial
 from math import ceil, inf
 from statistics import median
 
-from p2pkit.classroom.labs._advice import SOCKETS_ADVICE
+from p2pkit.classroom.labs._advice import SOCKETS_ADVICE, only_if
 from p2pkit.classroom.labs._repeatable import same_run
 from p2pkit.classroom.labs._runs import (
     also_visible,
@@ -40,6 +40,8 @@ from p2pkit.harness import (
     ramp,
     seed_of,
 )
+from p2pkit.harness.scenarios.comparison import compare
+from p2pkit.harness.scenarios.findings import in_turn
 
 LATENCY_S = 0.01
 
@@ -182,7 +184,17 @@ def false_positive_rate(subject: Subject, case: Case) -> Verdict:
         "share of probes",
         (Curve("theory", tuple(ladder)), Curve("yours", ((float(helpers), rate),))),
     )
-    return Verdict((finding,), case.seed, runs[-1].last_events(), (chart,))
+    return verdict_on(_at_false_death(runs[-1]), [finding], chart)
+
+
+def _at_false_death(run: Run) -> Run:
+    """Let a run's log end at the first death of a live member, if there is one."""
+    victims = [run.nodes[x.node].me.address for x in run.scenario.fates[:1]]
+    for at_s, name, down in run.events(wire.Down):
+        if down.about not in victims or at_s < run.scenario.fates[0].at_s:
+            run._show_moment(name, at_s)
+            break
+    return run
 
 
 def false_alarm_rate(loss: float, helpers: int) -> float:
@@ -270,7 +282,7 @@ def refutes_in_time(subject: Subject, case: Case) -> Verdict:
         victim = run.scenario.address(run.scenario.fates[0].node)
         known += sum(about == victim for _, about in downs)
         false_downs += sum(about != victim for _, about in downs)
-    findings = (
+    findings = [
         Finding(
             f"all members know of the crash {END_S - KILL_S:g} periods later",
             ramp(known / of, 0.5, 0.99),
@@ -281,16 +293,17 @@ def refutes_in_time(subject: Subject, case: Case) -> Verdict:
         ask(
             "no live member is declared dead, although one paused for "
             f"{RESUME_S - PAUSE_S:g} periods",
-            bool(known) and false_downs <= case["most"],
+            false_downs <= case["most"],
             f"{case['most']} at most",
             f"{false_downs} times",
             "a suspect refutes, and the others accept its refutation",
             2.0,
         ),
-    )
+    ]
+    findings[1] = only_if(known, "no member declares the crash", findings[1])
     # Under loss, chance decides whether a flaw shows, so it must not cost all points.
     graded = findings if case.given.get("lost") else essential(findings, 1)
-    return verdict_on(worst(runs, _right_declarations), graded)
+    return verdict_on(_at_false_death(worst(runs, _right_declarations)), graded)
 
 
 def _right_declarations(run: Run) -> tuple[int, int]:
@@ -350,14 +363,12 @@ def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
 
     run = on_sockets(swim, scenario, is_decided)
     right, total = known(run)
-    finding = ask(
-        "all members learn of the crash, with no false positive",
-        right == nodes - 1 == total,
-        f"{nodes - 1} members declare it, once each",
-        f"{right} do, of {total} declarations",
-        SOCKETS_ADVICE,
+    rule = SOCKETS_ADVICE
+    finding = in_turn(
+        compare("no live member is declared dead", "deaths:", total - right, 0, rule),
+        compare("all learn of the crash, once", "deaths:", right, nodes - 1, rule),
     )
-    return verdict_on(run, [finding])
+    return verdict_on(_at_false_death(run), [finding])
 
 
 def _crash_scenario(case: Case, seed: int) -> Scenario:

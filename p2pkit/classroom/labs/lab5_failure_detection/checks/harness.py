@@ -10,10 +10,11 @@ from p2pkit.classroom.labs._deadlines import next_sent
 from p2pkit.classroom.labs._runs import configured
 from p2pkit.classroom.labs.check import GENERIC_TICKET, ROUNDING, Case
 from p2pkit.classroom.labs.lab5_failure_detection import wire
-from p2pkit.core import Address, LabError
+from p2pkit.core import Address
 from p2pkit.harness import OneNode, Said, seed_of
 from p2pkit.harness.scenarios.comparison import Text
 from p2pkit.harness.scenarios.mock_neighbors import Sent
+from p2pkit.harness.scenarios.student_errors import CheckStopped
 
 PROBER_DEPS = ("Prober",)
 SWIM = ("Swim", "overrides", "Prober")
@@ -72,7 +73,7 @@ class Harness:
         for address in down:
             if not isinstance(address, tuple):
                 reason = f"declare() takes the address of a member, not {address!r}"
-                raise LabError(reason)
+                raise CheckStopped(reason).after(self.node.last_events())
         return down
 
     def names(self, peers: Iterable[Address]) -> Text:

@@ -4,7 +4,7 @@ from typing import Any
 
 import msgspec
 
-from p2pkit.classroom.labs._advice import first_advice_only, only_if
+from p2pkit.classroom.labs._advice import builds_on, first_advice_only, only_if
 from p2pkit.classroom.labs._deadlines import deductions
 from p2pkit.classroom.labs._runs import also_visible
 from p2pkit.classroom.labs.check import ROUNDING, Case, check, deduction, essential
@@ -24,6 +24,7 @@ from p2pkit.classroom.labs.lab5_failure_detection.checks.harness import (
 )
 from p2pkit.harness import Finding, Said, Subject, Verdict, ask, shown
 from p2pkit.harness.scenarios.comparison import compare, sends
+from p2pkit.harness.scenarios.findings import in_turn
 from p2pkit.harness.scenarios.mock_neighbors import Sent
 
 
@@ -285,25 +286,18 @@ def relays_probes(subject: Subject, case: Case) -> Verdict:
     again = [without_updates(node.hear(target, wire.Ack(tag))) for tag in tags]
     nothing = Sent([], node, [])
     acks = [(asker, wire.Ack(7)), (other, wire.Ack(7))]
-    relayed = sends(
-        "the ack is relayed to the requester, with the requester's tag",
-        sum(replies, nothing),
-        acks,
-        "the Ack that `relay` returns goes to the requester",
-        2.0,
-        holds=[[(x.to, x.message) for x in reply] for reply in replies]
-        == [[ack] for ack in acks],
-    )
+    claim = "the ack is relayed to the requester, with the requester's tag"
+    rule = "the Ack that `relay` returns goes to the requester"
+    each = zip([*replies, nothing, nothing], acks, strict=False)
+    relayed = in_turn(*(sends(claim, sent, [ack], rule, 2.0) for sent, ack in each))
+    relayed = only_if(len(pings) <= 2, "it sends more pings than requested", relayed)
+    relayed = builds_on(len(set(tags)) == 2, "it uses no two different tags", relayed)
     rule = "a duplicate of the target's ack is not passed on"
     once = sends("an answer is passed on once", sum(again, nothing), [], rule)
     findings: tuple[Finding, ...] = (
-        sends(
-            "a ping is answered with its tag, and a PingReq by a ping",
-            direct + first,
-            "Ack(tag=41) to neighbor 0, then a Ping to neighbor 5",
-            "the base class answers pings; a helper must ping the target",
-            holds=[(x.to, x.message) for x in direct] == [(asker, wire.Ack(41))]
-            and bool(pings),
+        in_turn(
+            sends("a ping is answered with its tag", direct, [(asker, wire.Ack(41))]),
+            sends("a PingReq causes a ping", first, "a Ping", holds=bool(pings)),
         ),
         sends(
             "for a PingReq the target is pinged, with a tag of its own",

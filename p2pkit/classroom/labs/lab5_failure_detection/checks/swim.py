@@ -109,6 +109,14 @@ def _check_failed_probe(harness: Harness) -> list[Finding]:
     spread = _states(news for news in updates if news.about == start.to)
     hasty = f"declared dead at once: {harness.names(early)}"
     is_delayed = not early and bool(harness.down)
+    dies = ask(
+        "after suspicion_s it is declared dead",
+        ping is not None and ping.to in harness.down,
+        harness.node.name_of(start.to),
+        f"declared dead: {harness.names(harness.down)}",
+        "each suspicion gets a timer of suspicion_s, for its own suspect",
+        2.0,
+    )
     return [
         Finding(
             "an unresponsive member is suspected first, and the suspicion is spread",
@@ -118,14 +126,7 @@ def _check_failed_probe(harness: Harness) -> list[Finding]:
             "a failed probe is a suspicion, at the target's incarnation",
             2.0,
         ),
-        ask(
-            "after suspicion_s it is declared dead",
-            ping is not None and ping.to in harness.down and not early,
-            f"{harness.node.name_of(start.to)} declared dead, and not at once",
-            f"declared dead: {harness.names(harness.down)}; {hasty}",
-            "each suspicion gets a timer of suspicion_s, for its own suspect",
-            2.0,
-        ),
+        only_if(not early, "it declares a death at once", dies),
     ]
 
 
@@ -326,7 +327,9 @@ def _check_updates(swim: type[Any], case: Case) -> list[Finding]:
     node.hear(sender, wire.Ack(999, (wire.News(reported, "dead", 0),)))
     dead = harness.names(harness.down)
     ends = ask(
-        "a higher incarnation ends a suspicion, the same one does not",
+        "a higher incarnation ends a suspicion"
+        if lost in harness.down
+        else "a suspicion without a higher incarnation ends in a death",
         lost in harness.down and {saved, twice}.isdisjoint(harness.down),
         "neighbor 2, but not 1, which refuted, nor 3, whose second suspicion is young",
         f"declared dead: {dead}",

@@ -26,6 +26,7 @@ from p2pkit.harness.scenarios.comparison import (
     calls_of,
     compare,
     compare_calls,
+    result_of,
     returns,
 )
 
@@ -109,7 +110,7 @@ def reads_rare_frames(subject: Subject, case: Case) -> Verdict:
 def layer_bytes_add_up(subject: Subject, case: Case) -> Verdict:
     built = capture(case["dht_nodes"], case.seed)
     frames = [frame.frame for frame in built]
-    ledger = subject.call("ledger", [*frames])
+    ledger = result_of(subject, "ledger", [*frames])
     if not isinstance(ledger, dict):
         reason = f"ledger(frames) returned {type(ledger).__name__}, not a dict"
         raise LabError(reason)
@@ -126,7 +127,7 @@ def layer_bytes_add_up(subject: Subject, case: Case) -> Verdict:
         for name in LAYERS
     )
     some = built[::3]
-    second = subject.call("ledger", [frame for frame, _ in some])
+    second = result_of(subject, "ledger", [frame for frame, _ in some])
     totals = {layer: layer_totals(some)[layer] for layer in LAYERS}
     again = compare(
         "the ledger of a second capture has only that capture's bytes",
@@ -161,7 +162,7 @@ def _check_ports_behind_options(
     """Check that IP options change no address; check 1.1 judges the addresses."""
 
     def addresses(built: BuiltFrame) -> list[Any]:
-        parsed = subject.call("read_headers", built.frame)
+        parsed = result_of(subject, "read_headers", built.frame)
         fields = parsed if isinstance(parsed, dict) else {}
         return [fields.get("source"), fields.get("destination")]
 
@@ -179,7 +180,9 @@ def _check_rare_ledger(subject: Subject, plain: list[BuiltFrame], rng: Rng) -> F
         make(frame, rng) for frame in plain for make in (with_options, with_padding)
     ]
     rare = [
-        x for x in rare if _same_lengths(subject.call("read_headers", x.frame), x.parts)
+        x
+        for x in rare
+        if _same_lengths(result_of(subject, "read_headers", x.frame), x.parts)
     ]
     truth = {layer: layer_totals(rare)[layer] for layer in LAYERS}
     claim = "it is also right for the rare frames that `read_headers` reads right"

@@ -10,6 +10,7 @@ from p2pkit.classroom.labs.lab6_bandwidth.checks.bencoding import (
 )
 from p2pkit.classroom.labs.lab6_bandwidth.checks.headers import TCP_BYTES, layer_totals
 from p2pkit.classroom.labs.lab6_bandwidth.frames import capture, dht_frames
+from p2pkit.core import brief
 from p2pkit.harness import Subject, Verdict, ask
 
 FILE_BYTES = 1_000_000
@@ -110,4 +111,4 @@ def _check_exact(
 
 
 def _format_answer(answer: Any) -> str:
-    return "no answer yet" if answer is None else repr(answer)[:60]
+    return "no answer yet" if answer is None else brief(answer)

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from typing import Any
 
-from p2pkit.classroom.labs._advice import SOCKETS_ADVICE
+from p2pkit.classroom.labs._advice import SOCKETS_ADVICE, only_if
 from p2pkit.classroom.labs._runs import (
     also_visible,
     on_sockets,
@@ -128,11 +128,12 @@ def byte_cost(subject: Subject, case: Case) -> Verdict:
     there = all(delay is not None for run in runs for delay in delays(run))
     finding = Finding(
         "it stays within the budget: one flood per change, one digest per period",
-        COST_BANDS.share(wire, reference) if there else 0.0,
+        COST_BANDS.share(wire, reference),
         COST_BANDS.says(reference, "bytes"),
-        f"{wire:,.0f} bytes a run" if there else "values do not arrive",
+        f"{wire:,.0f} bytes a run",
         "each datagram counts, with its headers of 42 bytes",
     )
+    finding = only_if(there, "some values do not arrive", finding)
     findings = essential((finding, _check_versions(thrifty, case)), 0)
     return verdict_on(worst(runs, _is_complete), findings)
 

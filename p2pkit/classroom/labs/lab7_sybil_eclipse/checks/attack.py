@@ -83,6 +83,7 @@ from p2pkit.harness.scenarios.comparison import (
     abridged,
     call_text,
     compare,
+    result_of,
     sends,
 )
 from p2pkit.harness.scenarios.mock_neighbors import Sent
@@ -179,7 +180,7 @@ def run_grind(subject: Subject, key: int, tries: int, slots: int) -> list[int]:
 
     Raises `LabError` if the result is not a list of integers.
     """
-    names = subject.call("grind", key, tries, slots)
+    names = result_of(subject, "grind", key, tries, slots)
     if not isinstance(names, list) or not all(type(name) is int for name in names):
         reason = f"grind returned {abridged(names)}, not a list of numbers of key pairs"
         raise LabError(reason)
@@ -189,7 +190,7 @@ def run_grind(subject: Subject, key: int, tries: int, slots: int) -> list[int]:
 def _check_grind_cost(
     subject: Subject, case: Case, nodes: int, k: int, slots: int
 ) -> Finding:
-    result = subject.call("price", nodes, k, slots)
+    result = result_of(subject, "price", nodes, k, slots)
     predicted = as_number(result)
     measured = slots / hit_share(case.seed, nodes, k)
     # That is the price at the mean hit probability. The mean price is higher, because
@@ -545,7 +546,7 @@ def _rental_offers(town: Town, k: int, seed: int) -> tuple[Town, list[str]]:
 
 
 def _rent(subject: Subject, key: int, offers: Sequence[str], slots: int) -> list[Any]:
-    hosts = subject.call("rent", key, list(offers), slots)
+    hosts = result_of(subject, "rent", key, list(offers), slots)
     if not isinstance(hosts, list):
         reason = f"rent returned {abridged(hosts)}, not a list of hosts"
         raise LabError(reason)

@@ -65,6 +65,7 @@ from p2pkit.harness import (
     share_of,
 )
 from p2pkit.harness.scenarios.comparison import Text, compare, sends
+from p2pkit.harness.scenarios.findings import in_turn
 
 STEADY_DEPS = ("Steady", "Gated")
 GUARDED_DEPS = ("Guarded", *STEADY_DEPS)
@@ -353,14 +354,16 @@ def _check_newcomers(subject: Subject, case: Case) -> Finding:
         pings += len(later)
         _answer(node, old, later)
     table = contacts_of(node, old, old)
+    most = 2 * len(new)
+    few = ask("a newcomer causes two pings at most", pings <= most, most, pings)
     finding = ask(
         f"{len(new)} new contacts evict no responsive contact",
-        pings <= 2 * len(new) and table == set(old),
-        f"{hex_ids(old)}, after at most {2 * len(new)} pings",
-        f"of the old contacts it has {hex_ids(table)}, after {pings} pings",
+        table == set(old),
+        hex_ids(old),
+        f"of the old contacts it has {hex_ids(table)}",
         "leave the bucket as it is during the ping, and forget a rejected contact",
     )
-    return seen_in(node, only_if(pings, "it pings no contact", finding))
+    return seen_in(node, only_if(pings, "it pings no contact", in_turn(few, finding)))
 
 
 def _check_later_newcomers(subject: Subject, case: Case) -> Finding:
@@ -550,13 +553,16 @@ def defense_cost(subject: Subject, case: Case) -> Verdict:
         baseline += messages_sent_by(trusting, range(town.honest))
     share = share_of(good)
     finding = Finding(
-        "without an attack, reads succeed at little extra cost",
-        DEFENSE_BANDS.share(sent, baseline) if share >= 0.95 else 0.0,
-        f"{DEFENSE_BANDS.says(baseline, 'messages')}; 95 % of the reads",
-        f"{sent:,} messages; {share:.0%} of {len(good)} reads",
+        "without an attack, the defenses cost few extra messages",
+        DEFENSE_BANDS.share(sent, baseline),
+        DEFENSE_BANDS.says(baseline, "messages"),
+        f"{sent:,} messages",
         "a ping needs a full bucket, and a new path needs a failed one",
     )
-    return Verdict((finding,), case.seed, runs[-1].last_events())
+    reads = ask(
+        "without an attack, reads succeed", share >= 0.95, "95%", f"{share:.0%}"
+    )
+    return verdict_on(runs[-1], [in_turn(reads, finding)])
 
 
 def _check_later_reads(
