@@ -1,5 +1,7 @@
 """Lab 12: its planted bugs, its plans, and a solution of another design."""
 
+import re
+from math import inf
 from pathlib import Path
 from typing import Any
 
@@ -8,7 +10,8 @@ import pytest
 from p2pkit.classroom.lab_files import Course, export
 from p2pkit.classroom.lab_files.release import run_in_process
 from p2pkit.classroom.lab_files.verify import points_of, valid_cases
-from p2pkit.classroom.labs.lab12_break_it import LAB, run_plan
+from p2pkit.classroom.labs.check_report import CheckReport
+from p2pkit.classroom.labs.lab12_break_it import LAB, Store, run_plan
 from p2pkit.classroom.labs.lab12_break_it.systems import BUGS, lineup, systems_of
 from p2pkit.core import LabError
 from p2pkit.harness import LocalSubject
@@ -149,3 +152,62 @@ def test_says_when_the_property_misses_a_violation_that_a_plan_caused() -> None:
 
     assert verdict.share == 0
     assert "breaks the promise, but store_ok accepts it" in verdict.findings[0].measured
+
+
+def report_after_edit(check: str, old: str, new: str) -> CheckReport:
+    cells = COURSE.source(LAB.slug).cells
+    names: dict[str, Any] = {"__name__": "__lab__", "Store": Store}
+    exec(next(x.source for x in cells if old in x.source).replace(old, new), names)
+    verdict = LAB[check].examine(LocalSubject(names), LAB.case(check, "generic"))
+    assert verdict.share == 0
+    return CheckReport(LAB[check], verdict, 0)
+
+
+def calls_in(report: CheckReport) -> list[tuple[float, float, str, int]]:
+    """Return the listed calls, which must be in order and have the writes read."""
+    pattern = r"^ +([\d.]+) to ([\d.]+) +n\d+\.(\w+)\((\d*)\) (?:-> (\d+)|unknown)$"
+    calls = [
+        (float(began), inf if ended == "..." else float(ended), verb, int(arg or read))
+        for began, ended, verb, arg, read in re.findall(
+            pattern, repr(report), re.MULTILINE
+        )
+    ]
+    assert calls == sorted(calls)
+    written = {value for *_, verb, value in calls if verb == "write"}
+    assert {value for *_, value in calls} <= {0, *written}
+    assert report._repr_html_().count("<br>  ") >= len(calls)
+    return calls
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "is_stale", "most"),
+    [
+        ("return not any", "return any", False, 2),
+        ("return not any", "return True or any", True, 3),
+        ("] < write.began_s", "] < write.ended_s", False, 3),
+        ('{0: float("-inf")} | ', "", False, 2),  # a KeyError
+    ],
+)
+def test_a_misjudged_history_is_shrunk_to_one_read(
+    old: str, new: str, is_stale: bool, most: int
+) -> None:
+    calls = calls_in(report_after_edit("1.1", old, new))
+
+    ((read_s, _, _, value),) = [call for call in calls if call[2] == "read"]
+    writes = [call for call in calls if call[2] == "write"]
+    written_s = max([-inf, *(x[1] for x in writes if x[3] == value)])
+    assert any(written_s < x[0] and x[1] < read_s for x in writes) == is_stale
+    assert len(calls) <= most
+
+
+def test_an_inversion_is_shown_with_its_writes_and_the_log_of_its_first_read() -> None:
+    report = report_after_edit("3.1", "!= newest", "== newest")
+
+    old, new, first_read, second_read = calls_in(report)
+
+    assert old[1] < new[0]
+    assert first_read[1] < second_read[0]
+    assert (first_read[2:], second_read[2:]) == (("read", new[3]), ("read", old[3]))
+    times_s = re.findall(r"T=([\d.]+)", "".join(report.verdict.events))
+    assert float(times_s[0]) == first_read[0]
+    assert float(times_s[-1]) <= second_read[1]

@@ -1,6 +1,7 @@
 """The checks of lab 12: properties, plans, the repair, and questions."""
 
 from collections.abc import Collection, Iterator, Mapping
+from functools import partial
 from itertools import chain, pairwise, product
 from math import inf
 from types import SimpleNamespace
@@ -8,6 +9,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from p2pkit.classroom.labs._advice import builds_on
 from p2pkit.classroom.labs._repeatable import same_contents
 from p2pkit.classroom.labs._runs import verdict_on
 from p2pkit.classroom.labs.check import Case, Check, deduction, essential, together
@@ -36,9 +38,12 @@ from p2pkit.harness import (
     checkers,
     play_whole,
 )
-from p2pkit.harness.scenarios.comparison import compare
+from p2pkit.harness.checkers.counterexamples import fewest, listing
+from p2pkit.harness.scenarios.comparison import abridged, compare, name_call
 from p2pkit.harness.scenarios.scenario import Scenario
+from p2pkit.harness.scenarios.student_errors import StudentError
 from p2pkit.observe.calls import Call
+from p2pkit.observe.values import copied
 
 MAX_PLANS = 5
 _BUGS_TO_CATCH = 4  # any four: handouts of version 0.6 gave each student four of them
@@ -54,8 +59,12 @@ def _observe_store(run: Run, rng: Rng | None) -> tuple[Any, bool]:
     history = history_of(run)
     if rng:
         _edit_history(history, rng)
+    return (history,), _has_no_stale_read(history)
+
+
+def _has_no_stale_read(history: list[Call]) -> bool:
     verdict = checkers.last_write(REGISTER)(SimpleNamespace(history=history))
-    return (history,), verdict.outcome != "fails"
+    return verdict.outcome != "fails"
 
 
 def _edit_history(history: list[Call], rng: Rng) -> None:
@@ -162,18 +171,54 @@ def _long_logs() -> Iterator[tuple[Any, bool]]:
         yield (dict(origins), logs), is_kept
 
 
+def _listed(example: Any) -> str:
+    """Return a property's arguments as text, with one call or one log a line."""
+    if len(example) == 1:
+        return "\n  ".join(["this history:", *map(str, example[0])])
+    origins, logs = example
+    lines = (f"node {node} delivered {log}" for node, log in enumerate(logs))
+    return "\n  ".join([f"the origins {origins} and these logs:", *lines])
+
+
+def _answer(subject: Subject, family: str, example: Any) -> Any:
+    """Call the student's property; an error says what it was given."""
+    try:
+        return subject.call(f"{family}_ok", *copied(example))
+    except StudentError as error:
+        name_call(error, f"{family}_ok with {_listed(example)}")
+        raise
+
+
+def _misjudges(subject: Subject, family: str, example: Any, truth: bool) -> bool:
+    try:
+        return _answer(subject, family, example) is not truth
+    except StudentError:
+        return True
+
+
+def _shows_mistake(subject: Subject, truth: bool, history: list[Call]) -> bool:
+    """Return whether a part of a history is misjudged, and has each read's write."""
+    read = {x.result for x in history if x.verb == "read" and x.outcome == "ok"}
+    written = {call.args[0] for call in history if call.args}
+    is_like_whole = read <= {0, *written} and _has_no_stale_read(history) is truth
+    return (
+        bool(read) and is_like_whole and _misjudges(subject, "store", (history,), truth)
+    )
+
+
 def _property(subject: Subject, case: Case) -> Verdict:
     family = case["family"]
     long_examples = _long_histories() if family == "store" else _long_logs()
     claim = "it is True if the promise is kept, and False if it is broken"
-    finding = Finding(claim, 1.0)
-    # The last mistake is shown, and a short example is easier to read.
-    for observation, truth in chain(long_examples, _random_examples(family, case.seed)):
-        if (answer := subject.call(f"{family}_ok", *observation)) is not truth:
-            parts = observation[0] if family == "store" else observation
-            what = f"given {'; '.join(map(str, parts))}, {family}_ok returned"
-            finding = compare(claim, what, answer, truth, holds=False)
-    return Verdict((finding,), case.seed)
+    # The first mistake is shown, and a short example is easier to read.
+    for example, truth in chain(_random_examples(family, case.seed), long_examples):
+        if _misjudges(subject, family, example, truth):
+            if family == "store":
+                example = (fewest(*example, partial(_shows_mistake, subject, truth)),)
+            answer = abridged(_answer(subject, family, example))
+            measured = f"{family}_ok returned {answer} for {_listed(example)}"
+            return Verdict((ask(claim, False, truth, measured),), case.seed)
+    return Verdict((Finding(claim, 1.0),), case.seed)
 
 
 def _plan_scenarios(subject: Subject, case: Case) -> list[Scenario]:
@@ -199,16 +244,18 @@ def _bugs(subject: Subject, case: Case) -> Verdict:
         for number, scenario in enumerate(scenarios):
             run = play_whole(PROTOCOLS[family], scenario.but(config=config))
             observation, is_kept = _OBSERVERS[family](run, None)
-            answer = subject.call(f"{family}_ok", *observation)
-            if not answer:
+            if not (answer := _answer(subject, family, observation)):
                 if is_kept:
-                    what = f"{name} kept the promise in plan {number}; {family}_ok"
-                    alarm = compare("no false alarm", f"{what} returned", answer, True)
-                    return verdict_on(run, [alarm])
+                    what = f"{name} kept the promise in plan {number}, but {family}_ok"
+                    what += f" returned {answer!r} for {_listed(observation)}"
+                    return Verdict(
+                        (ask("no false alarm", False, True, what),), case.seed
+                    )
                 missed = ""
                 break
             if not is_kept:
                 missed = f"plan {number} breaks the promise, but {family}_ok accepts it"
+                missed += f", given {_listed(observation)}"
         if config.bug:
             claim = f"the bug in {name} is caught"
             findings.append(ask(claim, not missed, "an alarm", missed))
@@ -325,12 +372,17 @@ def _repair(subject: Subject, case: Case) -> Verdict:
             repeats.append(same_contents(repaired, run))
         history = history_of(run)
         majority = run.scenario.cuts[-1].groups[-1]
-        stuck = (x for x in history if x.outcome != "ok" and x.node in majority)
+        stuck = [x for x in history if x.outcome != "ok" and x.node in majority]
         report = checkers.linearizable(REGISTER)(SimpleNamespace(history=history))
         expected = "each read returns the value of the last write, in some valid order"
         safe = ask("linearizability", bool(report), expected, report.detail)
-        what = "these did not:"
-        live = compare("the majority's calls return", what, [*map(str, stuck)], [])
+        safe = builds_on(report.total, report.detail, safe)
+        unanswered = listing("these did not:", stuck) if stuck else ""
+        live = ask("the majority's calls return", not stuck, "all return", unanswered)
+        reads = [x for x in report.evidence.get("calls", ()) if x.verb == "read"]
+        for call in (reads or stuck)[:1]:  # the log and the replay begin there
+            acts = {(act.at_s, act.node, act.verb): act for act in run.scenario.acts}
+            run._show_case(acts[call.began_s, call.node, call.verb])
         if (verdict := verdict_on(run, essential((safe, live), 0, 1))).share < 1:
             return verdict
     again = deduction(worst(repeats, lambda finding: finding.share))
