@@ -205,7 +205,7 @@ class Worksheets:
         question = self._clocks[attempt.lab].question if version.is_dated else ""
         rest = [time for time in times if time not in own and not time.is_before(start)]
         for time in rest:
-            span = start, max(time.at, latest)
+            span = start, max(latest, min(time.at, saved_s))
             doubt = question or (OLD_WORKSHEET if time.at <= held_s else LATER_ACTION)
             yield upload._replace(time=Interval(*span), doubt=doubt, status=time.status)
         if not (own or rest):

@@ -34,6 +34,7 @@ ADA = f"{moodle_prefix('Ada Li', 11)}/{FILE}"
 BEN = f"{moodle_prefix('Ben Li', 12)}/{FILE}"
 ON_TIME, LATE = datetime(2026, 11, 5, 21), datetime(2026, 11, 6, 8)
 AFTER_DOWNLOAD = datetime(2026, 12, 2)
+NO_DATE = datetime(1980, 1, 1)
 SETTINGS = f"""\
 roster = "sheet.csv"
 column = "ID number"
@@ -43,9 +44,25 @@ labs.{SLUG}.due = 2026-11-05
 NOT_DUE = SETTINGS.replace("11-05", "12-24")  # for files that have only their dates
 
 
+class MoodleTerm(Term):
+    """Dates a zip with only Ada's upload by her time in the worksheet, like Moodle."""
+
+    listed = None
+
+    def worksheet(self, name, first, rows):
+        super().worksheet(name, first, rows)
+        _, self.listed = rows.get("ada", ("", None))
+
+    def download(self, name, files, day=1, uploaded=None):
+        folders = {path.partition("_assignsubmission")[0] for path in files}
+        if self.listed and not uploaded and folders == {"Ada Li_11"}:
+            uploaded = min(self.listed, datetime(2026, 12, day))
+        return super().download(name, files, day, uploaded)
+
+
 @pytest.fixture
 def term(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Term:
-    term = Term(tmp_path, monkeypatch)
+    term = MoodleTerm(tmp_path, monkeypatch)
     term.write("course.toml", SETTINGS)
     term.worksheet("sheet.csv", 11, {"ada": ("", ON_TIME), "ben": ("", ON_TIME)})
     return term
@@ -87,8 +104,9 @@ def test_attempts_without_an_order_wait_for_the_teacher(term: Term) -> None:
 
 @pytest.mark.slow
 def test_files_without_an_order_share_no_time(term: Term) -> None:
-    term.download("a.zip", {ADA: notebook(10)})
-    term.grade("a.zip", term.download("b.zip", {ADA: notebook(20)}), status=1)
+    term.download("a.zip", {ADA: notebook(10)}, uploaded=NO_DATE)
+    term.download("b.zip", {ADA: notebook(20)}, uploaded=NO_DATE)
+    term.grade("a.zip", "b.zip", status=1)
     for one in ledger.Ledger(Path("grades")).attempts:
         term.write("course.toml", f'{SETTINGS}attempts.{one} = "counts"')
         assert "download the worksheet again" in term.grade()
@@ -679,7 +697,7 @@ def test_a_formula_with_a_placeholder_is_refused(term, properties, status) -> No
 )
 def test_times_are_kept_while_the_attempt_is_undecided(term, days, points) -> None:
     sheet_of(term, days[0])
-    term.grade(term.download("a.zip", {ADA: notebook(50)}, 8))
+    term.grade(term.download("a.zip", {ADA: notebook(50)}, 8, NO_DATE))
     (marked,) = ledger.Ledger(Path("grades")).attempts
     term.write(f"mailed/ada/{FILE}", notebook(9))
     os.utime(f"mailed/ada/{FILE}", (0, 0))  # without a date
@@ -708,7 +726,7 @@ def test_a_moodle_groups_upload_to_another_lab_is_left_out(term, stray, order) -
         rows = {it: (one, when) for it, one in zip(students, groups, strict=True)}
         term.worksheet(f"{name}.csv", 11, rows)
     red, *others = (moodle_prefix(it, 11 + n) for n, it in enumerate("RBGY"))
-    term.download("a.zip", {f"{red}/{FILE}": notebook(10)})
+    term.download("a.zip", {f"{red}/{FILE}": notebook(10)}, uploaded=ON_TIME)
     files = {f"{it}/{NEXT}.ipynb": notebook(7) for it in others}
     term.download("b.zip", files | {f"{red}/{FILE}": stray}, 9)
 

@@ -160,7 +160,7 @@ def test_an_upload_after_the_download_is_not_its_file(term, minute) -> None:
     zones = 'timezone = "UTC"\nserver_timezone = "UTC"\n'
     term.write("course.toml", zones + settings)
     assert "grade a new download" in " ".join(term.grade(name).split())
-    assert term.points() == {"ada": None}
+    assert term.points() == {"ada": 100}
 
 
 @pytest.mark.parametrize("stated", ["2026-12-06T00:00", "2026-12-09T00:00"])
