@@ -202,13 +202,13 @@ def call_text(name: str, args: Iterable[object]) -> str:
     return f"{name}({', '.join(map(abridged, args))})"
 
 
-def result_of(subject: Subject, name: str, *args: Any) -> Any:
-    """Call a function, so that an error in it names the call."""
+def result_of(subject: Subject, name: str, *args: Any, call: str = "") -> Any:
+    """Call a function, so that an error in it names the call, as `call` if given."""
     given = tuple(map(copy, args))  # the function may change them
     try:
         return subject.call(name, *args)
     except StudentError as error:
-        name_call(error, call_text(name, given))
+        name_call(error, call or call_text(name, given))
         raise
 
 

@@ -20,7 +20,6 @@ __all__ = [
     "CODEC", "LAB", "Answered", "Config", "GaveUp", "Node", "Parameters", "Ping",
     "PingProtocol", "Pong",
 ]  # fmt: skip
-# `open` is left out, so that `import *` does not shadow the built-in.
 
 LAB = lab_of(checks, "Messages and timeouts: what if no reply comes?", draw)
 open = opening(__name__)

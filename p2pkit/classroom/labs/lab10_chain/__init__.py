@@ -21,7 +21,6 @@ __all__ = [
     "LAB", "Block", "Config", "Get", "Have", "Ledger", "Moved", "Parameters", "Payment",
     "level_above", "pair_hash",
 ]  # fmt: skip
-# `open` is left out, so that `import *` does not shadow the built-in.
 
 LAB = lab_of(checks, "Blockchain: which history counts, and is my payment in it?", draw)
 open = opening(__name__)

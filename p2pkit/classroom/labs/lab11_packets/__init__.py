@@ -7,7 +7,6 @@ from p2pkit.classroom.labs.lab11_packets.traffic import own_capture, runnable
 from p2pkit.classroom.labs.lab11_packets.wire import Node, PexProtocol, Retry, draw
 
 __all__ = ["LAB", "Node", "PexProtocol", "Retry", "own_capture", "runnable"]
-# `open` is left out so that `import *` does not shadow the built-in.
 
 LAB = lab_of(
     checks,

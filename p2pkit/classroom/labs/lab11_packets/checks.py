@@ -23,7 +23,6 @@ from p2pkit.harness import (
     Finding,
     OneNode,
     Run,
-    StudentError,
     Subject,
     Verdict,
     ask,
@@ -31,8 +30,8 @@ from p2pkit.harness import (
 )
 from p2pkit.harness.scenarios.comparison import (
     Text,
+    abridged,
     compare,
-    name_call,
     result_of,
     sends,
 )
@@ -109,11 +108,7 @@ def _rewritten(subject: Subject, message: Query | Peers, count: int) -> Finding:
         wanted["peers"] = as_returned([*message.peers])
     what = type(message).__name__
     packet = f"Pex(bytes.fromhex('{data.hex()}')) with count {count}"
-    try:
-        fields, built = subject.call("rewrite", data, list(wanted), txid)
-    except StudentError as error:
-        name_call(error, f"{packet}, a {what}")
-        raise
+    fields, built = result_of(subject, "rewrite", data, [*wanted], txid, call=packet)
     for name, value in wanted.items():
         if (parsed := fields.get(name)) != value:
             claim = f"{what}: the field `{name}` is read correctly"
@@ -176,11 +171,12 @@ def amplifies(subject: Subject, case: Case) -> Verdict:
         reason = f"forge returned {type(data).__name__}: return bytes(packet)"
         raise LabError(reason)
     _require_ends(data := bytes(data), ends)
+    packet = f"the packet from forge{ends}, {abridged(data.hex())},"
     try:  # a cluster's guard and a node's codec judge the packet; nothing is sent
         validate_crafted(data, Targets(ends))
         query = CODEC.decode(payload := data[IP + UDP :])
     except (P2PError, TypeError) as error:
-        reason = f"the packet from forge would be dropped: {error}"
+        reason = f"{packet} would be dropped: {error}"
         raise LabError(reason) from error
     right = datagram(*ends, payload, 0)[ETHERNET : ETHERNET + IP + UDP]
     flaws = {
@@ -192,7 +188,7 @@ def amplifies(subject: Subject, case: Case) -> Verdict:
     }
     if flaw := next((flaw for flaw, is_present in flaws.items() if is_present), ""):
         reason = (
-            f"the packet from forge {flaw}: send a UDP query from victim to server, "
+            f"{packet} {flaw}: send a UDP query from victim to server, "
             "and let scapy set lengths and checksums"
         )
         raise LabError(reason)

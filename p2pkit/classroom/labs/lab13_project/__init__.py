@@ -6,7 +6,6 @@ from p2pkit.classroom.labs.lab13_project import checks
 from p2pkit.classroom.labs.lab13_project.wire import Datagram, Output, draw, spawn
 
 __all__ = ["LAB", "Datagram", "Output", "spawn"]
-# `open` is left out so that `import *` does not shadow the built-in.
 
 _UNLOAD = ("p2pkit.protocols.kademlia", "p2pkit.harness.conformance", "bencode2")
 """What the checks import and the sandbox must remove: it would solve the project."""

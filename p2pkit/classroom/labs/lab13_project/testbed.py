@@ -9,29 +9,16 @@ from typing import Any, cast
 
 from p2pkit.classroom.labs.check import Case
 from p2pkit.classroom.labs.lab13_project.wire import SPEC, Config, Datagram, Output
-from p2pkit.core import (
-    Address,
-    Contact,
-    Protocol,
-    RemoteProtocolError,
-    brief,
-    format_address,
-)
+from p2pkit.core import Address, Contact, Protocol, RemoteProtocolError, format_address
 from p2pkit.core.driver import seeded
+from p2pkit.core.errors import brief
 from p2pkit.faults import Constant, Link, Plan
-from p2pkit.harness import (
-    Fate,
-    Run,
-    Scenario,
-    StudentError,
-    Subject,
-    require_whole,
-    seed_of,
-)
+from p2pkit.harness import Fate, Run, Scenario, Subject, require_whole, seed_of
 from p2pkit.harness.conformance.kademlia import KrpcPeer
 from p2pkit.harness.conformance.udp_client import TIMEOUT_S, Line
 from p2pkit.harness.scenarios.comparison import Text, abridged, name_call
 from p2pkit.harness.scenarios.message_journal import Entry, Journal
+from p2pkit.harness.scenarios.student_errors import StudentError
 from p2pkit.protocols.kademlia import Kademlia, krpc
 from p2pkit.protocols.kademlia.messages import Query, Reply, Unanswerable
 from p2pkit.sim import Simulation

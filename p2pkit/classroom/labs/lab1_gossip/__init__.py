@@ -24,7 +24,6 @@ __all__ = [
     "LAB", "Config", "Digest", "GossipProtocol", "Known", "Learned", "Parameters",
     "Station", "Tell", "Want", "rumor_id", "who_told_whom",
 ]  # fmt: skip
-# `open` is left out so that `import *` does not shadow the built-in.
 
 LAB = lab_of(
     checks, "Gossip: how does a rumor reach every node without a coordinator?", draw

@@ -22,7 +22,6 @@ __all__ = [
     "LAB", "Config", "Found", "Hit", "Library", "Parameters", "Query", "SearchProtocol",
     "Walk", "who_was_asked",
 ]  # fmt: skip
-# `open` is left out so that `import *` does not shadow the built-in.
 
 LAB = lab_of(
     checks, "Unstructured search: how do you find a book without a catalog?", draw

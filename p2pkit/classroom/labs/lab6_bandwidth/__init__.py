@@ -22,7 +22,6 @@ __all__ = [
     "LAB", "Chatty", "Config", "Digest", "Parameters", "Readings", "Versions",
     "own_capture", "readings_of", "summary_of", "versions_of", "wire_bytes",
 ]  # fmt: skip
-# `open` is left out so that `import *` does not shadow the built-in.
 
 LAB = lab_of(
     checks,

@@ -33,7 +33,6 @@ __all__ = [
     "Pong", "Read", "Store", "Town", "id_at", "key_of", "make_id", "net_of",
     "own_town", "who_could_read",
 ]  # fmt: skip
-# `open` is left out so that `import *` does not shadow the built-in.
 
 LAB = lab_of(
     checks, "Sybil and eclipse attacks: what does it cost to make a value vanish?", draw

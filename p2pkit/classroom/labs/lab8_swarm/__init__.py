@@ -20,7 +20,6 @@ __all__ = [
     "LAB", "Ask", "Config", "Got", "Have", "Parameters", "Peer", "Piece", "Slot",
     "hash_of",
 ]  # fmt: skip
-# `open` is left out so that `import *` does not shadow the built-in.
 
 LAB = lab_of(
     checks, "BitTorrent swarm: which piece to request, and which peer to unchoke?", draw

@@ -15,7 +15,6 @@ from p2pkit.classroom.labs.lab9_volunteers.wire import (
 )
 
 __all__ = ["LAB", "Accepted", "Ask", "Config", "Parameters", "Result", "Server", "Task"]
-# `open` is left out so that `import *` does not shadow the built-in.
 
 LAB = lab_of(
     checks,
