@@ -168,8 +168,9 @@ def test_a_file_in_another_assignment_replaces_no_grade(term: Term) -> None:
     term.write("course.toml", f'{SETTINGS}labs.{NEXT}.gradebook = "next.csv"')
     term.worksheet("next.csv", 21, {"ada": ("", LATE)})
     term.download("next.zip", {ADA.replace("11", "21"): notebook(100)}, 2)
+    term.download("a.zip", {ADA: notebook(10)}, uploaded=ON_TIME)
 
-    said = term.grade("next.zip", term.download("a.zip", {ADA: notebook(10)}))
+    said = term.grade("next.zip", "a.zip")
 
     assert term.points() == {"ada": 10}
     assert "left out" in said
@@ -275,9 +276,11 @@ def test_moodle_takes_every_row_or_the_teacher_is_warned(term: Term) -> None:
     )
     term.write("hand.csv", f"student,lab,adjust\nada,{SLUG},5\n")
 
-    said = term.grade(
-        term.download("a.zip", {ADA: notebook(100)}), "--overrides", "hand.csv"
+    name = term.download(
+        "a.zip", {ADA: notebook(100)}, 1, datetime(2026, 11, 5, 10, 22)
     )
+
+    said = term.grade(name, "--overrides", "hand.csv")
 
     text, records = term.read(f"import/{SLUG}.csv"), {11: datetime(2026, 10, 26, 9)}
     assert moodle_import(text, 20, records) == {}
@@ -436,18 +439,18 @@ def test_options_for_tables_are_remembered(term: Term) -> None:
 
 
 @pytest.mark.parametrize(
-    ("when", "day", "points"),
-    [(LATE, 9, None), (datetime(2026, 12, 8), 9, 10), (datetime(2026, 12, 9), 9, 10)],
-    ids=["copy or upload", "upload before the download", "upload"],
+    ("when", "uploaded", "points"),
+    [(LATE, ON_TIME, 90), (AFTER_DOWNLOAD, AFTER_DOWNLOAD, 10)],
+    ids=["copy", "upload"],
 )
-def test_a_known_file_is_newer_only_with_proof(term: Term, when, day, points) -> None:
+def test_a_known_file_is_newer_only_with_proof(term, when, uploaded, points) -> None:
     term.write("course.toml", SETTINGS.replace("= 10", "= 0"))
     term.grade(term.download("old.zip", {ADA: notebook(10)}))
     resubmit(term)
-    term.grade(term.download("new.zip", {ADA: notebook(90)}, 2))
+    term.grade(term.download("new.zip", {ADA: notebook(90)}, 1, LATE))
     term.worksheet("sheet.csv", 11, {"ada": ("", when)})
 
-    term.grade(term.download("c.zip", {ADA: notebook(10)}, day))
+    term.grade(term.download("c.zip", {ADA: notebook(10)}, 9, uploaded))
 
     assert term.points() == {"ada": points}
 
@@ -580,7 +583,8 @@ def test_every_stale_worksheet_is_reported(term: Term, rereads: bool) -> None:
     sheet_of(term, 3)
     term.grade(term.download("3.zip", {ADA: notebook(100)}, 3))
     for day, points in (7, 90), (8, 80), (9, 70):
-        name = term.download(f"{day}.zip", {ADA: notebook(100, day)}, day)
+        files = {ADA: notebook(100, day)}
+        name = term.download(f"{day}.zip", files, day, datetime(2026, 12, day - 1, 23))
         assert "download the worksheet again" in term.grade(name)
         assert term.points() == {"ada": None}
 
