@@ -6,8 +6,9 @@ from typing import Any
 
 def ipython_shell() -> Any:
     """Return the running IPython shell, or None."""
-    ipython = sys.modules.get("IPython")  # a shell has imported it already
-    return ipython.get_ipython() if ipython is not None else None
+    # A shell has imported it already. Without one, another thread may be halfway.
+    get_ipython = getattr(sys.modules.get("IPython"), "get_ipython", None)
+    return get_ipython() if get_ipython is not None else None
 
 
 def notebook_shell() -> Any:
