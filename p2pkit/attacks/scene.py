@@ -10,7 +10,7 @@ from math import pi, sqrt
 from typing import ClassVar
 
 from p2pkit.attacks.eclipse import Eclipse
-from p2pkit.core import Id, short
+from p2pkit.core import Address, Id, Rng, short
 from p2pkit.core.description import (
     Actor,
     Attack,
@@ -25,9 +25,10 @@ from p2pkit.core.description import (
     Status,
     expect,
 )
+from p2pkit.core.value_text import counted
 from p2pkit.protocols.kademlia import Kademlia, KademliaConfig
 from p2pkit.protocols.kademlia.description import DESCRIPTIONS
-from p2pkit.protocols.kademlia.hardened import net_of
+from p2pkit.protocols.kademlia.hardened import make_id, net_of
 from p2pkit.protocols.kademlia.messages import Item, encode_value
 from p2pkit.protocols.kademlia.switchable import SwitchableKademlia
 from p2pkit.protocols.lookup_drawing import ROUTE, draw_lookup
@@ -38,9 +39,8 @@ KEY = Id(Item(encode_value(PAGE)).target)
 MAX_SYBILS = 128
 """Maximum attackers of one scene, stopped ones included."""
 
-CONFIG = KademliaConfig(item_expire_s=10, republish_s=3, timeout_s=2, bep42=True)
-"""Copies expire within seconds, not hours. Honest ids fit BEP 42 from the start, but
-loopback addresses are exempt from its check until that defense is switched on."""
+CONFIG = KademliaConfig(item_expire_s=10, republish_s=3, timeout_s=2)
+"""Copies expire within seconds, not hours."""
 
 FAST_REFRESH = {"look_around_s": 5, "refresh_s": 5, "questionable_s": 5}
 """Attackers keep pinging their contacts, to return when a defense is switched off."""
@@ -82,6 +82,7 @@ def start_attack(
     """Add Sybils next to the key; with valid ids, as close as BEP 42 allows."""
     attacks = stage.memory.setdefault("attacks", {})  # the Sybils of each plan
     plan = sybils, subnets, valid_ids
+    text = f"{counted(sybils, 'Sybil')} in {counted(subnets, 'subnet')}"
     expect(not _attackers(stage), "an attack is running: stop it first")
     if plan in attacks:
         yield [stage[index].restart() for index in attacks[plan]]
@@ -89,15 +90,13 @@ def start_attack(
         left = MAX_SYBILS - sum(map(len, attacks.values()))
         expect(
             1 <= subnets <= sybils <= left,
-            f"cannot add {sybils} Sybils in {subnets} subnets: this scene has room for "
-            f"{left} more, and each subnet needs at least one",
+            f"cannot add {text}: this scene has room for {left} more, "
+            "and each subnet needs at least one",
         )
         first = len(stage.seats)
         settings = {"target": KEY, "bep42": valid_ids, **FAST_REFRESH}
         yield Attack(Eclipse, sybils, subnets, settings)
         attacks[plan] = [seat.index for seat in stage.seats[first:] if seat.is_attacker]
-    plural = "s" * (subnets > 1)
-    text = f"{sybils} Sybil{'s' * (sybils > 1)} in {subnets} subnet{plural}"
     yield Status("Attack", text + ", valid ids" * valid_ids)
     return f"{text} started. Old copies expire within {stage.config.item_expire_s:g} s."
 
@@ -125,7 +124,7 @@ def set_defenses(
     )
     stage.memory["defenses"] = {
         "max_per_net": int(one_per_subnet),
-        "bep42": "enforce" if check_ids else True,
+        "bep42": "enforce" if check_ids else False,
         "paths": 3 if disjoint_paths else 1,
     }
     yield from _apply_defenses(stage)
@@ -252,8 +251,16 @@ class EclipseScene(SwitchableKademlia):
             edges={"bucket": "selected"},
             combine=_combine,
             is_state=True,
+            _number="rank by distance to the key",
         ),
         tables=DESCRIPTIONS[Kademlia].tables,
         colors=DESCRIPTIONS[Kademlia].colors,
         guide="eclipse-guide",
     )
+
+    @staticmethod
+    def choose_id(
+        rng: Rng, address: Address, config: KademliaConfig | None = None
+    ) -> int:
+        """Return an id that fits BEP 42, so that the check can be switched on later."""
+        return make_id(address[0], rng)

@@ -375,6 +375,8 @@ class LookTracker:
             legend = replace(legend, scale=(chosen.scale, self._low, self._high))
         if self._picture is not None:
             legend = replace(legend, notes=self._picture.notes)
+        elif drawing._number:
+            legend = replace(legend, notes=(f"number on a node: {drawing._number}",))
         if drawing.chart is not None:
             legend = replace(legend, chart=(drawing.chart.title, drawing.chart.kind))
         return legend
