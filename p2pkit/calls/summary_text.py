@@ -254,10 +254,10 @@ def _reach(summary: CallSummary, until: str) -> str:
     verb = "reached at least" if may_be_more else "reached"
     reach = f"{verb} {summary.reached:,} of {counted(summary.others, 'other')}"
     bound = "at least " if summary.may_have_more_hops else ""
-    if summary.hops:
-        reach += f" in {bound}{counted(summary.hops, 'hop')}"
     if summary.off_route:
         reach += f" ({len(summary.off_route):,} of them off its route)"
+    if summary.hops:
+        reach += f" in {bound}{counted(summary.hops, 'hop')}"
     return reach
 
 

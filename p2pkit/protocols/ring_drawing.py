@@ -4,6 +4,7 @@ from cmath import rect
 from math import pi, sqrt
 
 from p2pkit.core.description import Look, Overview
+from p2pkit.core.value_text import counted
 
 MAX_NODES = 100
 """Maximum nodes whose rings are drawn apart; the search is repeated for each frame."""
@@ -28,7 +29,7 @@ def draw_split_ring(overview: Overview, looks: dict[str, Look]) -> dict[str, Loo
     placed = {}
     for number, (ring, size) in enumerate(zip(rings, sizes, strict=True), 1):
         radius = unit * size
-        label = f"ring {number}: {len(ring)} nodes"
+        label = f"ring {number}: {counted(len(ring), 'node')}"
         for rank, name in enumerate(ring):
             point = left + radius + rect(radius, 2 * pi * rank / len(ring) - pi / 2)
             placed[name] = whole[name]._replace(

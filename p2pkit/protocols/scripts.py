@@ -15,6 +15,7 @@ from p2pkit.core.description import (
     Stage,
     expect,
 )
+from p2pkit.core.value_text import counted
 from p2pkit.protocols.wording import listed
 
 MAX_NAMED = 3
@@ -47,7 +48,8 @@ def await_spread(
         some = listed(names) if len(names) <= MAX_NAMED else f"{len(names)} nodes"
         reason = f"{what} did not reach {some} within {SPREAD_TIMEOUT_S:g} s"
         raise RequestTimeout(reason) from None
-    return f"it reached all {sum(node.is_alive for node in nodes)} nodes"
+    count = sum(node.is_alive for node in nodes)
+    return f"it reached {'all ' * (count > 1)}{counted(count, 'node')}"
 
 
 def receivers(stage: Stage, what: bytes, kind: type[Heard] = Heard) -> set[str]:

@@ -97,13 +97,13 @@ def _(user, first, second):
     assert "no receipt" in user.act("send", first, ok=False, to=second)
 
 
-@hints("storage", "Kill two of the four", "Wait a minute")
+@hints("storage", "Kill two of the four", "Wait 10 to 15 s")
 def _(user, first, second):
     for node in user.colored("data fragment"):
         user.do("kill", node=node)
     assert not user.colored("data fragment")
     assert "rebuilt 'hello'" in user.act("get", user.colored("no fragment")[0])
-    user.until(lambda: len(user.colored("data fragment")) == 2, 60, 1)
+    user.until(lambda: len(user.colored("data fragment")) == 2, 30, 1)
 
 
 @hints("ipfs", "Add a file", "Kill the node that added")
@@ -221,10 +221,11 @@ def _(user, first, second):
     user.until(lambda: {x.inspect()["tip"] for x in user.cluster} == {longer}, 60)
 
 
-@hints("kademlia", "Select a node and look", "Point at a row", "Put a value")
+@hints("kademlia", "Select a node and point", "Look up a word", "Put a value")
 def _(user, first, second):
-    closest = re.findall(r"n\d\d", user.act("lookup", first))[1:]
     assert all(row["nodes"] for row in user.table(first, "k-buckets")[:2])
+    assert user.session.frame_store.layout == "id-tree"  # a call's route replaces it
+    closest = re.findall(r"n\d\d", user.act("lookup", first))[1:]
     reader = next(x.name for x in user.cluster if x.name not in closest)
     user.act("put", reader)
     user.do("kill", node=closest[0])

@@ -321,6 +321,34 @@ def test_entries_for_a_departed_node_are_not_edges_to_its_successor():
     }
 
 
+def test_a_broadcast_tree_holds_still_under_a_call_unless_a_node_dies():
+    names = [f"n{i}" for i in range(6)]
+    nodes = [NodeFrame(x, i, ("", i), "alive") for i, x in enumerate(names)]
+    store = FrameStore(None)
+    linked = []
+
+    def moves_for_star(hub, changed=(), size=6):
+        edges = tuple((hub, x, "eager") for x in names[:size] if x != hub)
+        number = len(linked) + 1
+        frame = Frame(
+            number=number,
+            at_s=number,
+            nodes=tuple(changed),
+            linked=edges,
+            unlinked=linked[-1] if linked else (),
+        )
+        linked.append(edges)
+        return bool(store.append([frame], number)["places"])
+
+    assert moves_for_star("n0", nodes)
+    assert moves_for_star("n1")
+    store.make_room(has_figure=True)
+    assert not moves_for_star("n2")
+    assert store.make_room(has_figure=False)
+    store.make_room(has_figure=True)
+    assert moves_for_star("n3", [NodeFrame("n5", 5, ("", 5), "dead")], size=5)
+
+
 def test_relayout_uses_the_present_edges():
     names = [f"n{i}" for i in range(5)]
     nodes = tuple(NodeFrame(x, i, ("", i), "alive") for i, x in enumerate(names))

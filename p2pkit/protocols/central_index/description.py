@@ -17,6 +17,7 @@ from p2pkit.core.description import (
     Trail,
     expect,
 )
+from p2pkit.core.value_text import counted
 from p2pkit.protocols.central_index.node import CentralIndex
 from p2pkit.protocols.scripts import file_keyword, share, share_songs
 from p2pkit.protocols.useful import of_class
@@ -53,7 +54,7 @@ def _download(stage: Stage) -> Script:
 
 def _look(node: CentralIndex) -> Look:
     if node.index is not None:
-        return Look(INDEX, f"index of {node.index.catalog.files} files")
+        return Look(INDEX, f"index of {counted(node.index.catalog.files, 'file')}")
     me = node.ctx.me.address
     downloads = node.downloads.by_peer.items()
     trails = [Trail((owner, me), x.source.name, DOWNLOAD) for owner, x in downloads]

@@ -181,7 +181,7 @@ DESCRIPTIONS = {
         layout="id-ring",
         drawing=Drawing(
             _look,
-            colors=LOOKUP_COLORS | {"keys that it owns": "orange"},
+            colors=LOOKUP_COLORS | {"keys that it owns": "purple"},
             edges={
                 "finger": "selected",
                 "successor": "selected",

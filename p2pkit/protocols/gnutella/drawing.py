@@ -165,16 +165,20 @@ def _with_reach(look: Look, heard: Heard | None, has_expired: bool) -> Look:
 
 _COLORS: dict[str, Hue] = {SEARCHER: "orange", OWNER: "green", HIT: "purple"}
 _REACH: dict[str, Hue] = _COLORS | {REACHED: "blue", UNREACHED: "gray"}
-_TIERS: dict[str, Hue] = _COLORS | {"ultrapeer": "purple", "leaf": "cyan"}
+_TIERS: dict[str, Hue] = _COLORS | {"ultrapeer": "purple", "leaf": "cyan", HIT: "pink"}
 
 FLOOD = Drawing(
     _look,
     Chart("Messages of the latest search", "bars"),
     colors=_REACH | {EXPIRED: "cyan", QUERY: "red", DUPLICATE: "pink"},
-    edges={"ultrapeer": "purple", "leaf": "faint"},
+    edges={"leaf": "faint"},
     combine=_draw_search,
 )
 WALKS = replace(FLOOD, colors=_REACH | {"walker 1": "red", "walker 2": "cyan"})
 # Only a `FloodScene` reports duplicates, without which the chart would mislead.
 PLAIN = replace(FLOOD, chart=None)
-TIERS = replace(PLAIN, colors=_TIERS | {ASKED: "blue", QUERY: "red"})
+TIERS = replace(
+    PLAIN,
+    colors=_TIERS | {ASKED: "blue", QUERY: "red"},
+    edges={"ultrapeer": "purple", "leaf": "faint"},
+)

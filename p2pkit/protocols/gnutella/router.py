@@ -253,7 +253,7 @@ class Searches:
         if self.router.links():
             rule.begin(self.router, search)
         else:
-            reason = f"cannot search for {text!r}: this node has no link to a peer; "
+            reason = f"this node has no link to a peer to ask for {text!r}: "
             search.fail(PeerUnreachable(reason + "connect it, or try again later"))
         return search
 
@@ -267,8 +267,8 @@ class Searches:
             if ping.error is None:
                 search.end()
             else:
-                reason = f"cannot search for {search.text!r}: no queried neighbor "
-                search.fail(PeerUnreachable(reason + "answers; try again later"))
+                reason = f"no queried neighbor answers about {search.text!r}: "
+                search.fail(PeerUnreachable(reason + "try again later"))
 
         if search.hits or not search.queries:
             search.end()

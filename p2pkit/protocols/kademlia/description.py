@@ -189,8 +189,9 @@ DESCRIPTIONS = {
         summary="A distributed hash table: nodes store and fetch values with iterative "
         "lookups that get closer to the key, by XOR distance, at each step.",
         hints=(
-            "Select a node and look up a word; follow the requests step by step.",
-            "Point at a row of its k-buckets: each bucket covers half as many ids.",
+            "Select a node and point at the rows of its k-buckets: each bucket covers "
+            "half as many ids.",
+            "Look up a word at that node, and follow the requests step by step.",
             "Put a value, kill the nodes closest to it one by one, and get it again.",
         ),
         actions=(lookup, put, get),

@@ -109,6 +109,7 @@ DESCRIPTIONS = {
             edges={"view": "faint"},
             combine=_combine,
             is_state=True,
+            _number="views that list it",
         ),
         tables=_tables,
         colors=("Exchange", "ExchangeReply", "Sample", "Sampled"),

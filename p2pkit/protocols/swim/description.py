@@ -19,6 +19,7 @@ from p2pkit.core.description import (
     Trail,
     expect,
 )
+from p2pkit.core.value_text import counted
 from p2pkit.protocols.scripts import BASE_CONTRACT, await_spread, random_workload
 from p2pkit.protocols.swim.messages import Compound, User, ViewChanged
 from p2pkit.protocols.swim.node import Swim
@@ -61,7 +62,7 @@ def publish(node: Actor, event: str = "deploy") -> Script:
 def query(node: Actor, name: str = "uptime") -> Script:
     """Ask every member and collect the responses."""
     responses = yield node.query(name)
-    return f"{node} asked {name!r}; {len(responses)} members responded."
+    return f"{node} asked {name!r}; {counted(len(responses), 'member')} responded."
 
 
 def _answer_queries(nodes: Sequence[Actor]) -> Script:

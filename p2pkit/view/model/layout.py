@@ -421,6 +421,8 @@ class Layouter:
         self._pinned = layout if isinstance(layout, Mapping) else {}
         self._requested = None if isinstance(layout, Mapping) else layout_name(layout)
         self._id_bits = id_bits
+        self.keeps_tree = False  # while a call is drawn on it
+        self._spanned = set[str]()  # by the tree that was laid out, if it was whole
         self._last_layout_size = 0
         self._shown: Any = None
         self._addresses: dict[str, Any] = {}  # of a scene's nodes at the last update
@@ -508,8 +510,16 @@ class Layouter:
             return False
         graph = self._graph(shown)
         # A repair has cycles for a moment; nodes move once it is done.
-        is_settled = nx.is_forest(undirected_links(graph, EAGER))
-        return _has_tree(graph) and (is_settled or self.layout != "tree")
+        links = undirected_links(graph, EAGER)
+        living = {name for name, state in graph.nodes.data("state") if state != "dead"}
+        if self.keeps_tree and living == self._spanned:
+            return False
+        is_settled = nx.is_forest(links)
+        is_due = _has_tree(graph) and (is_settled or self.layout != "tree")
+        if is_due:
+            largest = max(nx.connected_components(links), key=len)
+            self._spanned = largest if is_settled else set()
+        return is_due
 
     def _place_newcomers(self, shown: Any, newcomers: list[str]) -> Positions:
         """Fit new nodes in between the others, or move all if there is no room."""

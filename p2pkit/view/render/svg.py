@@ -216,7 +216,10 @@ class Drawing:
 
     def has_room_for_badge(self, name: str) -> bool:
         """Return whether a node's badge leaves its color visible."""
-        return CHAR_WIDTH * len(self.badges[name]) + 4 <= 2 * self.radii[name]
+        shape = next(dot.shape for dot in self.picture.dots if dot.name == name)
+        is_pointed = shape in ("triangle", "triangleDown", "star")
+        width = self.radii[name] * (1 if is_pointed else 2)
+        return CHAR_WIDTH * len(self.badges[name]) + 4 <= width
 
     def _with_badge(self, dot: NodeMarker) -> NodeMarker:
         """Append a badge to the dot's label if it would hide the dot's color."""

@@ -79,6 +79,10 @@ class FrameStore:
         """Use a layout that suits a figure and a partition; return the changes."""
         self._has_figure = has_figure
         before = self._layouter
+        is_released = before.keeps_tree and not has_figure
+        before.keeps_tree = has_figure
+        if is_released and before.layout == "tree":
+            return before.update(self.film.scene())
         may_change = before.layout == "id-tree" or self._resting is not None
         needs_room = has_figure or (may_change and self._has_partition())
         if needs_room and self._is_default and before.layout == "id-tree":

@@ -12,6 +12,7 @@ const ROLE_SHAPES = ["dot", "triangle", "star", "triangleDown", "hexagon"];
 const MESSAGE_SHAPES = ["dot", "diamond", "square", "triangle"];
 const STATES = { alive: "alive", paused: "frozen", dead: "dead", foreign: "external" };
 const MAX_WIDE_FAINT = 700; // faint edges up to which they are wider than a hairline
+const PLAIN_STYLES = ["faint", "incoming"]; // of the kinds of edges that are gray
 const FONT = "system-ui, sans-serif";
 
 const QUANTITIES = {
@@ -143,7 +144,7 @@ class Looks {
   edge(scene, kind, isCut) {
     const links = Math.min(this.counts.get(kind) ?? 1, scene.pairs.size), isClear = isSparse(links, scene.nodes.size);
     const style = scene.legend.edges[kind], usual = linkOpacity(links, scene.nodes.size);
-    const hasRoute = Boolean(this.drawing.view.player.route), isStressed = style && style !== "faint" && !hasRoute;
+    const hasRoute = Boolean(this.drawing.view.player.route), isStressed = style && !PLAIN_STYLES.includes(style) && !hasRoute;
     const strength = isStressed || (isCut && isClear) ? 0.9 : hasRoute || style || isCut ? usual : Math.max(usual + 0.1, 0.25);
     const color = translucent(isCut ? this.inks.danger : this.kindColor(kind), strength);
     // Widths are in units of vis-network, of which two make a pixel beside a figure.
@@ -184,7 +185,7 @@ class Looks {
 
   kindColor(kind) {
     const { hues, edges: styles } = this.drawing.view.scene.legend;
-    if (styles[kind]) return hues[styles[kind]] ?? (styles[kind] === "faint" ? this.inks.edge : this.inks.accent);
+    if (styles[kind]) return hues[styles[kind]] ?? (PLAIN_STYLES.includes(styles[kind]) ? this.inks.edge : this.inks.accent);
     const place = this.kindOrder.indexOf(kind), { edges } = this.colors;
     return place > 0 ? edges[1 + ((place - 1) % (edges.length - 1))] : this.inks.edge;
   }
@@ -251,6 +252,7 @@ class Looks {
     const { selection: { node: chosen }, player, hasOneWayLinks } = this.drawing.view;
     for (const kind of chosen && !isRow && !player.hops.length ? kinds : []) {
       if (this.drawing.isLocal(kind)) rows.push(["line thin", this.drawing.localColor(kind), `${kind} of ${chosen}`]);
+      if (scene.legend.edges[kind] === "incoming") rows.push(["line", scene.legend.hues.orange, `${kind} ${chosen}`]);
     }
     if (hasOneWayLinks) rows.push(["note", "", "→ one-way link"]);
     if (this.drawing.view.hasCutLinks) rows.push(["dash thin", this.inks.danger, "cut link"]);

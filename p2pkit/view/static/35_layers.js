@@ -4,13 +4,14 @@ import { paintInside } from "./modules/large.js";
 import { MAX_PRESENTED, nameMargins, paintNames, placeNames } from "./modules/names.js";
 import { isCut } from "./modules/partition.js";
 import { around, beside, Room } from "./modules/room.js";
-import { curve } from "./modules/shapes.js";
+import { arrowTip, curve } from "./modules/shapes.js";
 
 const THE_KEY = "the key"; // its name among the places
 const NAME_HEIGHT_PX = 12; // the height of a node's name
 const OUTSIDER_AT = [36, 36]; // where a route begins that comes from no node
 const MAX_NEEDED = 40; // names that take their room before all other labels
 const MAX_MISSED_SHARE = 0.25; // of the nodes, up to which those that a call missed are named
+const TIP_PX = 14; // the head of an arrow to the selected node
 const MAX_TURNED = 64; // nodes up to which any name may stand on any side
 
 class Layer {
@@ -191,8 +192,11 @@ class Labels extends Layer {
   paintNeighbors(context, name) {
     const { scene } = this.view, { shown } = this.stage;
     if (!shown.nodes.has(name)) return;
-    const edges = [...scene.edges.values()].filter(([source, target, kind]) =>
-      source === name && shown.nodes.has(target) && this.view.isKindShown(kind));
+    const visible = ([source, target, kind]) => shown.nodes.has(source) && shown.nodes.has(target) && this.view.isKindShown(kind);
+    const isIncoming = (kind) => scene.legend.edges[kind] === "incoming";
+    const touching = [...scene.edges.values()].filter(([source, target, kind]) => (isIncoming(kind) ? target : source) === name).filter(visible);
+    const edges = touching.filter((edge) => !isIncoming(edge[2]));
+    for (const [source, , kind] of touching) if (isIncoming(kind)) this.paintIncoming(context, source, name);
     const { drawing, looks } = this.view, drawn = edges.filter((edge) => !drawing.isLocal(edge[2]));
     const peers = new Set(drawn.map((edge) => edge[1]));
     for (const edge of edges) if (!peers.has(edge[1])) this.paintLines(context, [edge], `${drawing.localColor(edge[2])}99`, 1.5);
@@ -201,6 +205,16 @@ class Labels extends Layer {
       if (!isCut(this.view.sides, name, peer)) this.paintLines(context, [[name, peer]], looks.kindColor(this.view.kindOf(pairKey(name, peer))), 2.5);
     }
     this.paintLines(context, edges.filter((edge) => scene.isPoisoned(edge)), this.looks.colors.attacker, 2.5);
+  }
+
+  // The arrow lies on the straight link that it marks.
+  paintIncoming(context, source, target) {
+    const ends = this.ends(source, target), color = this.view.scene.legend.hues.orange;
+    if (!ends) return;
+    const arrow = shortened(ends, this.radius(source), this.radius(target) + TIP_PX);
+    Object.assign(context, { strokeStyle: color, fillStyle: color, lineWidth: 3.5 });
+    line(context, arrow);
+    arrowTip(context, arrow.slice(2), Math.atan2(ends[3] - ends[1], ends[2] - ends[0]), TIP_PX);
   }
 
   paintLines(context, pairs, color, width) {

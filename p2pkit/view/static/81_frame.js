@@ -179,6 +179,14 @@ Object.assign(View.prototype, {
     this.describe();
   },
 
+  // The legend's rows come and go, and each new height would rescale the drawing. So it only grows, while its width stays.
+  keepFootHeight() {
+    if (this.root.classList.contains("p2p-with-bar")) return;
+    const foot = this.legend.parentElement;
+    foot.style.setProperty("--p2p-kept-height", `${foot.offsetWidth === this.footWidth ? foot.offsetHeight : 0}px`);
+    this.footWidth = foot.offsetWidth;
+  },
+
   describe() {
     const { scene, looks } = this;
     const own = [...looks.legend(scene, this.settings), ...this.pieces.legend(), ...this.blocks.legend()];
@@ -190,14 +198,17 @@ Object.assign(View.prototype, {
     const rows = distinctRows([...own, ...ofRoute.filter(([, , text]) => !(ownCaller && text === "caller"))]);
     if (!this.guide && !this.player.hidesTraffic) rows.push(...looks.messageRows());
     if (this.joined.size && this.isLive) rows.push(["ring dashed", looks.colors.roles.result, "has just joined"]);
-    if (hasChanged(this.legend, rows)) this.legend.replaceChildren(...rows.map(([mark, color, text]) => legendRow({ mark, color, text })));
-    if (scene.legend.notes?.length) this.legend.parentElement.classList.add("p2p-with-notes"); // a third line, for good
+    if (hasChanged(this.legend, rows)) {
+      this.keepFootHeight();
+      this.legend.replaceChildren(...rows.map(([mark, color, text]) => legendRow({ mark, color, text })));
+    }
     const sizes = [];
     for (const side of scene.sides().values()) sizes[side] = (sizes[side] ?? 0) + 1;
     const sides = sizes.map((size, side) => ({ mark: "side", color: looks.sideColor(side), text: `${size} ${size === 1 ? "node" : "nodes"}` }));
     if (hasChanged(this.faults, sides)) this.faults.replaceChildren(...(sides.length ? [make("strong", { textContent: "Partition" }), ...sides.map(legendRow)] : []));
     const caption = this.captionText();
     if (this.caption.textContent === caption) return;
+    this.keepFootHeight();
     this.caption.textContent = caption;
     this.holder.setAttribute("aria-label", `The overlay: ${caption}. Arrow keys select a node.`);
     this.root.setAttribute("aria-label", `Live view of ${this.about.title}`);

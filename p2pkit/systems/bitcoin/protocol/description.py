@@ -12,12 +12,14 @@ from p2pkit.core.description import (
     Scene,
     Script,
     Stage,
+    expect,
 )
 from p2pkit.protocols.scripts import await_agreement, require_between
 from p2pkit.protocols.useful import of_class
 from p2pkit.systems.bitcoin.protocol import COIN
 from p2pkit.systems.bitcoin.protocol.encoding import to_hex
 from p2pkit.systems.bitcoin.protocol.node import Bitcoin
+from p2pkit.systems.bitcoin.protocol.wallet import DUST, how_to_earn
 
 MINERS = 3
 """Number of nodes, from the first, that mine in the scene and so have coins to pay."""
@@ -40,9 +42,15 @@ def mine(node: Actor, blocks: int = 1) -> Script:
 
 def pay(node: Actor, to: Actor | None = None, coins: float = 1.0) -> Script:
     """Pay coins to a node; a random one if none is chosen."""
-    require_between("coins", coins, 1 / COIN, 21_000_000)
+    require_between("coins", coins, DUST / COIN, 21_000_000)
     stage = node.stage
     to = to or stage.pick(peer for peer in stage.alive if peer.index != node.index)
+    balance = (yield node.balance()) / COIN
+    expect(
+        balance > coins,
+        f"{node} can spend {balance:,.10g} BTC, too few for {coins:,.10g} and a fee: "
+        + how_to_earn(stage.config.maturity),
+    )
     address = yield to.wallet_address()
     txid = yield node.pay(address, round(coins * COIN))
     return f"{node} paid {coins:g} BTC to {to} in transaction {txid[:8]}."
@@ -107,7 +115,7 @@ DESCRIPTIONS = {
             nodes=12,
             options={"maturity": 1},
         ),
-        drawing=Drawing(_look, colors={PENDING: "orange"}),
+        drawing=Drawing(_look, colors={PENDING: "orange"}, _number="height of its tip"),
         tables=_tables,
         useful=of_class("Block", "Transaction", "CompactBlock", "BlockTxn"),
         colors=("Block", "Transaction", "Inv", "GetData", "Headers"),

@@ -59,7 +59,7 @@ class Bitcoin(core.Protocol):
     @cached_property
     def wallet(self) -> Wallet:
         name = self.config.wallet or str(self.ctx.me.id)
-        return Wallet(name, fork_id=self.config.fork_id)
+        return Wallet(name, fork_id=self.config.fork_id, maturity=self.config.maturity)
 
     def mine(self, blocks: int = 1) -> Operation[Tip]:
         """Mine blocks; resolves to the new tip once a peer, if any, accepts it."""

@@ -12,6 +12,7 @@ from collections.abc import Mapping, Sequence
 from functools import reduce
 
 from p2pkit.core import LocalProtocolError, brief
+from p2pkit.core.value_text import counted
 from p2pkit.systems.bitcoin.protocol import script
 from p2pkit.systems.bitcoin.protocol.crypto import ecdsa_public_key, ecdsa_sign
 from p2pkit.systems.bitcoin.protocol.encoding import sha256d, var_bytes
@@ -30,8 +31,17 @@ BASE_BYTES = 78  # of a payment with change
 INPUT_BYTES = 148  # of each input
 
 
+def how_to_earn(maturity: int) -> str:
+    """Return the advice for a wallet with too few coins."""
+    blocks = counted(maturity, "block")
+    return f"mine more, a reward matures after {blocks} (the setting maturity)"
+
+
 class Wallet:
-    def __init__(self, name: str, *, fork_id: bool = False) -> None:
+    def __init__(
+        self, name: str, *, fork_id: bool = False, maturity: int = 100
+    ) -> None:
+        self._maturity = maturity
         self._secret = sha256d(name.encode())
         self._fork_id = fork_id
         self.key = ecdsa_public_key(self._secret)
@@ -64,8 +74,7 @@ class Wallet:
                 return self.sign(chosen, [to, *back])
         reason = (
             f"{self.address} can spend {sum(own.values()):,} satoshis, too few for "
-            f"{to.value:,} and the fee: mine more, a reward matures after 100 blocks "
-            "(the setting maturity)"
+            f"{to.value:,} and the fee: {how_to_earn(self._maturity)}"
         )
         raise LocalProtocolError(reason)
 

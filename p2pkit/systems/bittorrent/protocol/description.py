@@ -21,6 +21,7 @@ from p2pkit.core.description import (
     Stage,
     expect,
 )
+from p2pkit.core.value_text import counted
 from p2pkit.protocols.placement import Line, line_up
 from p2pkit.protocols.scripts import star
 from p2pkit.protocols.useful import of_class
@@ -137,7 +138,8 @@ def _keep_downloading(stage: Stage) -> Script:
         return stage.events(PieceVerified)
 
     pieces = yield from stage.until(verified, "a piece")
-    return f"{len(dict(pieces))} leechers verified {len(pieces)} pieces{note}."
+    leechers = counted(len(dict(pieces)), "leecher")
+    return f"{leechers} verified {counted(len(pieces), 'piece')}{note}."
 
 
 def _look(node: BitTorrent) -> Look:
@@ -221,8 +223,8 @@ def announce(node: Actor, torrent: str = "amber", as_seeder: bool = False) -> Sc
     infohash = sha1(torrent.encode()).digest()
     reply = yield node.announce(tracker.address, infohash, 0 if as_seeder else 1)
     return (
-        f"{node} announced {torrent!r}; {tracker} lists {reply.seeders} seeders and "
-        f"{reply.leechers} leechers."
+        f"{node} announced {torrent!r}; {tracker} lists "
+        f"{counted(reply.seeders, 'seeder')} and {counted(reply.leechers, 'leecher')}."
     )
 
 
@@ -240,7 +242,7 @@ def _tracker_look(node: Tracker) -> Look:
         for peer, (at_s, left) in peers.items()
     )
     listed = {peer: Look(role, group=swarm) for _, peer, swarm, role in entries}
-    badge = f"tracker of {len(listed)} peers" * bool(listed)
+    badge = f"tracker of {counted(len(listed), 'peer')}" * bool(listed)
     color = TRACKER if listed else UNLISTED
     return Look(color, badge, data=(node.ctx.me.address, listed))
 

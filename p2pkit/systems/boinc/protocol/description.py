@@ -1,5 +1,6 @@
 """BOINC: actions, scene and tables, see `core.description`."""
 
+import re
 from collections.abc import Iterator
 from itertools import islice
 from typing import Literal
@@ -11,13 +12,16 @@ from p2pkit.core.description import (
     Look,
     Overview,
     PanelTable,
+    Peer,
     Scene,
     Script,
     Stage,
     expect,
 )
+from p2pkit.core.value_text import counted
 from p2pkit.protocols.placement import line_up
 from p2pkit.protocols.scripts import random_workload, require_between
+from p2pkit.systems.boinc.protocol.database import Host
 from p2pkit.systems.boinc.protocol.node import Boinc
 
 PROGRAM = b"compute = lambda data: data[::-1]"
@@ -48,9 +52,10 @@ def submit(stage: Stage, text: str = "hello", units: int = 2) -> Script:
     yield from stage.until(is_done, f"the results of {batch}", 60)
     ended = yield project.units(batch)
     wrong = sum(unit.output != unit.input[::-1] for unit in ended)
-    expect(not wrong, f"{wrong} of {units} work units of {batch} have no true result")
+    submitted = counted(units, "work unit")
+    expect(not wrong, f"no true result for {wrong} of {submitted} of {batch}")
     tasks = sum(len(unit.tasks) for unit in ended)
-    return f"{project} validated {units} work units from {tasks} tasks."
+    return f"{project} validated {submitted} from {counted(tasks, 'task')}."
 
 
 def become(node: Actor, behavior: Behavior = "lying") -> Script:
@@ -78,7 +83,7 @@ def _look(node: Boinc) -> Look:
         number: (host.credit, results.get(number, [])[-4:])
         for number, host in db.hosts.items()
     }
-    return Look(PROJECT, f"{len(db.units)} work units", cells=cells, data=hosts)
+    return Look(PROJECT, counted(len(db.units), "work unit"), cells=cells, data=hosts)
 
 
 def _combine(overview: Overview) -> dict[str, Look]:
@@ -95,16 +100,22 @@ def _combine(overview: Overview) -> dict[str, Look]:
     return looks
 
 
+def _node_of(host: Host) -> Peer | str:
+    """Return the node whose id a volunteer has put into its account's address."""
+    node_id = re.fullmatch(r".+@([0-9a-f]+)\.invalid", host.account)
+    return Peer(int(node_id[1], 16)) if node_id else f"{host.account}, host {host.name}"
+
+
 def _tables(node: Boinc) -> Iterator[PanelTable]:
     if node.project is None:
         state = node.inspect()
-        row = (state["host"], state["kind"], state["task"], state["computed"])
-        yield PanelTable("Volunteer", ("host", "behavior", "task", "computed"), [row])
+        row = (state["kind"], state["task"], state["computed"])
+        yield PanelTable("Volunteer", ("behavior", "task", "computed"), [row])
         return
     db = node.project.db
     known = db.hosts.values()
     hosts = (
-        (host.name, host.confirmed, host.outvoted, host.credit, host.is_banned)
+        (_node_of(host), host.confirmed, host.outvoted, host.credit, host.is_banned)
         for host in known
     )
     yield PanelTable("Hosts", ("host", "valid", "invalid", "credit", "banned"), hosts)
@@ -147,6 +158,7 @@ DESCRIPTIONS = {
             edges={"computing": "orange", "idle": "faint"},
             combine=_combine,
             is_state=True,
+            _number="its credit",
         ),
         tables=_tables,
         colors=("Request", "Response"),

@@ -156,11 +156,11 @@ class Session:
 
     def search(self, text: str) -> Operation[list[Hit]]:
         if not words(text) or len(text.encode()) > MAX_QUERY_BYTES - 3:
-            reason = f"cannot search for {brief(text)}: give a few words of a file name"
+            reason = f"{brief(text)} is no valid query: give a few words of a file name"
             raise core.LocalProtocolError(reason)
         search: Operation[list[Hit]] = Operation("search", began_s=self.ctx.now())
         if not self.id:
-            reason = "cannot search: this peer is not logged in to a server"
+            reason = "this peer is not logged in to a server: search again once it is"
             search.fail(PeerUnreachable(reason))
             return search
         if not self._searches:

@@ -128,6 +128,7 @@ DESCRIPTIONS = {
             edges={"peer": "selected"},
             combine=_combine,
             is_state=True,
+            _number="blocks that it stores",
         ),
         tables=_tables,
         colors=("Noise",),

@@ -72,8 +72,9 @@ def send(node: Actor, to: Actor | None = None, text: str = "hello") -> Script:
     path = yield node.send(to.address, text.encode())
     inbox = (yield to.inspect())["inbox"]
     expect(text.encode() in inbox, f"{to} acknowledged {text!r} but does not have it")
-    entry, middle, last = map(stage.name_of, path)
-    return f"{node} sent {text!r} to {to}: entry {entry}, middle {middle}, exit {last}."
+    relays = zip(LAYERS, map(stage.name_of, path), strict=False)
+    way = ", ".join(f"{role} {name}" for role, name in relays)
+    return f"{node} sent {text!r} to {to}: {way}."
 
 
 def _sparse_options(nodes: int) -> dict[str, Any]:

@@ -145,6 +145,7 @@ DESCRIPTIONS = {
             colors={FRESH: "purple"},
             edges={"member": "selected"},
             combine=_combine,
+            _number="keys that it stores",
         ),
         tables=_tables,
         useful=of_class("Stamp", "Write", "State"),

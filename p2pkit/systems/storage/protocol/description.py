@@ -109,7 +109,7 @@ DESCRIPTIONS = {
         "rebuild it, and lost fragments are repaired.",
         hints=(
             "Kill two of the four nodes with a fragment, and get hello.",
-            "Wait a minute: spare nodes receive the rebuilt fragments.",
+            "Wait 10 to 15 s: spare nodes receive the rebuilt fragments.",
         ),
         actions=(put, get),
         scene=Scene(

@@ -46,7 +46,7 @@ def send_segment(node: Actor, kilobytes: int = SEGMENT_BYTES // 1000) -> Script:
 
     viewers = [peer for peer in nodes if peer.index != source.index]
     summary = yield from await_spread(stage, f"segment {number}", reached, viewers)
-    return f"{source} streamed segment {number}; {summary} that watch."
+    return f"{source} streamed segment {number}; {summary} in the audience."
 
 
 def _is_source(node: Stream) -> bool:
@@ -93,7 +93,7 @@ DESCRIPTIONS = {
         "maps and pull the chunks they lack from each other before playback needs "
         "them.",
         hints=(
-            "Select a viewer to see its buffer and which peers send it chunks.",
+            "Select a viewer: orange arrows come from the peers that send it chunks.",
             "Partition the network: on the far side, buffers drain and viewers stall.",
         ),
         actions=(send_segment,),
@@ -112,7 +112,7 @@ DESCRIPTIONS = {
                 COMPLETE: "green",
                 PARTIAL: "yellow",
             },
-            edges={"active": "faint"},
+            edges={"active": "cyan", "feeds": "incoming"},
         ),
         tables=_tables,
         useful=of_class("Chunk"),

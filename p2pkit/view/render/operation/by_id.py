@@ -259,7 +259,7 @@ def _draw_branches(sheet: Sheet, root: _Subtree, pitch: float, bottom: float) ->
         size = len(leaves) * pitch, 2 * LEAVES_Y - bottom + 8 - y
         shade = box(leaves[0].x - pitch / 2, y, *size, f"{HUES['green']}22", 8)
         sheet.ground.insert(0, shade)
-        label = f"{len(nearest.names):,} nearest the key"
+        label = "subtree around the key"
     half_width = 3.5 * len(label)
     x = min(max(nearest.x, half_width), sheet.width - half_width)
     pill = box(x - half_width, y - 8, 2 * half_width, 16, PAPER, 8)

@@ -10,6 +10,7 @@ const MAX_ENLARGED = 80; // nodes up to which there is room to enlarge each for 
 const MAX_BADGES_ON_ROUTE = 50; // nodes up to which badges do not hide the hop numbers of a route
 const MAX_LABELED_KEYS = 12;
 const MAX_EQUAL_LABELS = 3; // more would bury the picture, and say nothing new
+const POINTED_SHAPES = ["triangle", "triangleDown", "star"]; // they fill about half of their radius
 const CELLS_PER_ROW = 8;
 const KEY_LANES = 3;
 const FADED = 0.4; // the opacity of the arrows that a sentence is not about
@@ -314,13 +315,14 @@ export function paintNodeParts(tools) {
     if (!badge || inside.length > 1) continue;
     Object.assign(context, { font: font(px, 700), textAlign: "center", textBaseline: "middle" });
     const needed = Math.max(context.measureText(badge).width, px) / 2 + 1;
+    const room = radius * (POINTED_SHAPES.includes(body.options.shape) ? 0.5 : 1);
     if (needed > radius && mayEnlarge && badge.length <= 2 && body.options.shape === "dot") {
       context.fillStyle = body.options.color.background;
       circle(context, at, needed + 1);
       context.fill();
       context.fillStyle = inkOn(body.options.color.background);
       context.fillText(badge, x, y + 0.5);
-    } else if (inside.length || needed > radius) {
+    } else if (inside.length || needed > room) {
       if (!hasRoomForBadges || isInLegend(badge) || wouldHideRoute) continue;
       const side = x + reach + context.measureText(badge).width + 10 < 2 * layer.half.x ? 1 : -1;
       const spots = [-1, 1].map((down) => [x + side * 0.5 * reach, y + down * (0.9 * reach + 0.5 * px + 3)]);

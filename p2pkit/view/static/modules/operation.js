@@ -26,7 +26,7 @@ export function costText({ messages, is_lower_bound, is_estimate, wire_bytes, he
   const amounts = `${counted(messages, "message")}; ${is_estimate ? "about " : ""}${
     wireText(wire_bytes, header_bytes)
   }`;
-  const none = is_lower_bound ? "not counted, since periodic messages may carry it" : "no messages of its own";
+  const none = `no messages of its own${is_lower_bound ? " (periodic ones are not counted)" : ""}`;
   const text = messages ? `${is_lower_bound && isComplete ? "at least " : ""}${amounts}` : none;
   return `${isComplete ? "Cost" : "So far"}: ${text}`;
 }
