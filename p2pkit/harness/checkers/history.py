@@ -191,7 +191,8 @@ def _check_per_key(
             except Undecided as error:
                 undecided.append(str(error))
         if witnesses:
-            shortest = in_time_order(min(witnesses, key=len), calls)
+            shortest = min(witnesses, key=len)
+            shortest = in_time_order(shortest, calls)
             evidence |= {"calls": shortest, "at_s": _evident_s(model, shortest)}
             detail = listing("Counterexample:", shortest)
             right = len(parts) - len(witnesses) - len(undecided)

@@ -185,19 +185,19 @@ class _Logs:
                 f"Inconsistent offsets: offset {offset} of {key!r} holds both "
                 f"{brief(other)} and {brief(value)}:"
             )
-            sends = self._sends_of(key, other, message)
-            self.conflicts.append((what, shown_by, call, *sends))
+            calls = shown_by, call, *self._sends_of(key, other, message)
+            self.conflicts.append((what, *calls))
         elif place != offset:
             what = (
                 f"Duplicate: message {brief(value)} of {key!r} is at the offsets "
                 f"{place} and {offset}:"
             )
-            sends = self._sends_of(key, message)
-            self.conflicts.append((what, self.entries[key, place][1], call, *sends))
+            calls = self.entries[key, place][1], call, *self._sends_of(key, message)
+            self.conflicts.append((what, *calls))
 
-    def _sends_of(self, key: str, *messages: Hashable) -> list[Call]:
+    def _sends_of(self, key: str, *messages: Hashable) -> tuple[Call, ...]:
         sends = (self.attempts.get((key, message)) for message in messages)
-        return [send for send in sends if send]
+        return tuple(send for send in sends if send)
 
     def _offset_between(self, key: str, after: float, before: int) -> int | None:
         """Return the first known offset strictly between two others."""

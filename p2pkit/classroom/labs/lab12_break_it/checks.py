@@ -214,7 +214,7 @@ def _property(subject: Subject, case: Case) -> Verdict:
     for example, truth in chain(_random_examples(family, case.seed), long_examples):
         if _misjudges(subject, family, example, truth):
             if family == "store":
-                example = (fewest(*example, partial(_shows_mistake, subject, truth)),)
+                example = (fewest(example[0], partial(_shows_mistake, subject, truth)),)
             answer = abridged(_answer(subject, family, example))
             measured = f"{family}_ok returned {answer} for {_listed(example)}"
             return Verdict((ask(claim, False, truth, measured),), case.seed)
