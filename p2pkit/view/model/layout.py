@@ -511,7 +511,7 @@ class Layouter:
         graph = self._graph(shown)
         # A repair has cycles for a moment; nodes move once it is done.
         links = undirected_links(graph, EAGER)
-        living = {name for name, state in graph.nodes.data("state") if state != "dead"}
+        living = {name for name in graph if graph.nodes[name].get("state") != "dead"}
         if self.keeps_tree and living == self._spanned:
             return False
         is_settled = nx.is_forest(links)
