@@ -490,11 +490,26 @@ class State:
         validate(is_count or isinstance(self.copies, str | None), wanted, self.copies)
 
 
+class _Sent(Interface):
+    """One message of a call, between two nodes with these names."""
+
+    number: int
+    source: str
+    target: str
+    kind: str  # the name of its class
+
+
+_ArrowNames = Mapping[int, tuple[str, Hue]]
+"""The legend's words and the hue for some messages of a call, by their numbers."""
+
+
 class Narration(NamedTuple):
     """What a class says about its messages, for the story of an operation."""
 
     narrate: "Narrator | None" = None  # a listing has its guide's
     requests: Sequence[str] = ()  # the names of the classes that a lookup's route has
+    # Picks the messages that a call's picture always has, in arrows of their own
+    name_arrows: Callable[[Sequence[_Sent]], _ArrowNames] | None = None
 
 
 @dataclass(frozen=True)

@@ -1,7 +1,7 @@
 """Plumtree: actions, scene and tables, see `core.description`."""
 
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from p2pkit.core.description import (
     Chart,
@@ -9,9 +9,12 @@ from p2pkit.core.description import (
     Drawing,
     Hue,
     Look,
+    Narration,
     PanelTable,
     Peer,
     Scene,
+    _ArrowNames,
+    _Sent,
 )
 from p2pkit.protocols.hyparview.description import SMALL_VIEWS, views
 from p2pkit.protocols.plumtree.node import Plumtree
@@ -35,6 +38,12 @@ def _look(node: Plumtree) -> Look:
     return Look(MISSING if is_missing else "", values=links)
 
 
+def _name_arrows(messages: Sequence[_Sent]) -> _ArrowNames:
+    hues: dict[str, Hue] = {"IHave": "cyan", "Graft": "purple", "Prune": "pink"}
+    named = (sent for sent in messages if sent.kind in hues)
+    return {sent.number: (sent.kind, hues[sent.kind]) for sent in named}
+
+
 def _tables(node: Plumtree) -> Iterator[PanelTable]:
     rows = (
         (topic or "(all)", kind, [Peer(peer) for peer in peers])
@@ -52,7 +61,7 @@ DESCRIPTIONS = {
         summary="Payloads travel along a spanning tree of eager links; lazy links "
         "carry only message ids and repair the tree when a branch fails.",
         hints=(
-            "Broadcast a message: IHave crosses the faint lazy links.",
+            "Broadcast a message: IHave crosses the lazy links.",
             "Kill an inner node of the tree and watch for Graft messages.",
         ),
         actions=(broadcast,),
@@ -74,6 +83,7 @@ DESCRIPTIONS = {
         useful=of_class("Gossip"),
         colors=("Gossip", "IHave", "Graft", "Prune"),
         contracts=(BROADCAST_CONTRACT,),
+        _narration=Narration(name_arrows=_name_arrows),
         _maintenance=("p2pkit.protocols.plumtree",),
     )
 }

@@ -1,6 +1,7 @@
 """NAT traversal: actions, scene and tables, see `core.description`."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
+from itertools import dropwhile
 from math import inf
 from typing import Any
 
@@ -21,7 +22,9 @@ from p2pkit.core.description import (
     Actor,
     Description,
     Drawing,
+    Hue,
     Look,
+    Narration,
     Overview,
     PanelTable,
     Peer,
@@ -29,6 +32,8 @@ from p2pkit.core.description import (
     Script,
     Stage,
     Trail,
+    _ArrowNames,
+    _Sent,
 )
 from p2pkit.protocols.placement import line_up
 from p2pkit.protocols.registry import find_description, tables_of
@@ -43,6 +48,13 @@ SYMMETRIC = "symmetric NAT"
 DIRECT = "direct"
 PUNCHED = "hole punching"
 RELAYED = "TURN relay"
+
+_WAYS: dict[str, Hue] = {DIRECT: "gray", PUNCHED: "pink", RELAYED: "orange"}
+_WORDINGS = {
+    DIRECT: "directly",
+    PUNCHED: "by hole punching",
+    RELAYED: "through a TURN relay",
+}
 
 SHOWN_CALLS = 4
 """How many of the latest calls are drawn."""
@@ -134,18 +146,56 @@ def call(node: Actor, peer: Actor | None = None) -> Script:
     peer = peer or stage.pick(
         other for other in stage.alive if other.index != node.index
     )
+    was_open = yield node.apply(_has_open_path, peer.address)
     yield node.ring(peer.address)
-    is_relayed = yield node.apply(_is_relayed, peer.address)
-    how = "through a TURN relay" if is_relayed else "directly"
-    return f"{node} reached {peer} {how}."
+    way = yield node.apply(_way_to, peer.address)
+    if way == PUNCHED and was_open:
+        return f"{node} reached {peer} through the hole that an earlier call punched."
+    return f"{node} reached {peer} {_WORDINGS[way]}."
 
 
-def _is_relayed(node: TraversalWrapper, peer: Address) -> bool:
-    return node._layer.paths.path_to(peer).is_relayed
+def _has_open_path(node: TraversalWrapper, peer: Address) -> bool:
+    paths = node._layer.paths
+    return paths.idle_periods(paths.path_to(peer)) <= 1
+
+
+def _way_to(node: TraversalWrapper, peer: Address) -> str:
+    if node._layer.paths.path_to(peer).is_relayed:
+        return RELAYED
+    return PUNCHED if is_private(peer[0]) else DIRECT
+
+
+def _name_arrows(messages: Sequence[_Sent]) -> _ArrowNames:
+    """Name what crosses a relay, or else the punches that follow an introduction."""
+    # A relay passes on the data of a `SendIndication` as plain bytes.
+    relays = {x.source for x in messages if x.kind in ("DataIndication", "bytes")}
+    relays |= {x.target for x in messages if x.kind == "SendIndication"}
+    if relays:
+        kinds = "Punch", "Ring", "PickUp", "SendIndication", "DataIndication", "bytes"
+        way = RELAYED
+        named = [
+            x for x in messages if x.kind in kinds and relays & {x.source, x.target}
+        ]
+    else:
+        later = dropwhile(lambda sent: sent.kind != "Introduction", messages)
+        way = PUNCHED
+        named = [sent for sent in later if sent.kind == "Punch"]
+    return {sent.number: (way, _WAYS[way]) for sent in named}
+
+
+def _call_across_types(stage: Stage) -> Script:
+    """Call a node with another type of NAT: the hints need pairs without a path."""
+    nats = stage.memory["nats"]
+    node = stage.pick()
+    others = (x for x in stage.alive if nats.get(x.index) != nats.get(node.index))
+    return call(node, stage.pick(others))
 
 
 def _discover_nats(stage: Stage) -> Script:
-    yield [node.apply(_discover_nat, stage[0].address) for node in stage.alive]
+    nodes = stage.alive
+    found = yield [node.apply(_discover_nat, stage[0].address) for node in nodes]
+    kinds = {node.index: nat.kind for node, nat in zip(nodes, found, strict=True)}
+    stage.memory["nats"] = kinds
 
 
 def _discover_nat(node: TraversalWrapper, server: Address) -> Operation[Any]:
@@ -171,7 +221,7 @@ def _look(node: TraversalWrapper) -> Look:
             continue
         to, by_our_relay = path.route
         via = [layer.relay.server if by_our_relay else to] * path.is_relayed
-        how = RELAYED if via else PUNCHED if is_private(peer[0]) else DIRECT
+        how = _way_to(node, peer)
         calls.append((at_s, Trail([me, *filter(None, via), peer], how, how)))
     if not is_private(me[0]):
         badge = "TURN" * bool(layer.turn.allocations)
@@ -231,27 +281,21 @@ DESCRIPTIONS = {
         ),
         actions=(call,),
         scene=Scene(
-            lambda stage: call(stage.pick()),
+            _call_across_types,
             _discover_nats,
             nodes=12,
             min_nodes=4,
             options=_nat_options,
         ),
         drawing=Drawing(
-            colors={
-                PUBLIC: "blue",
-                CONE: "cyan",
-                SYMMETRIC: "purple",
-                DIRECT: "gray",
-                PUNCHED: "green",
-                RELAYED: "orange",
-            },
+            colors={PUBLIC: "blue", CONE: "cyan", SYMMETRIC: "purple", **_WAYS},
             edges={"contact": "selected", "call": "selected"},
             combine=_combine,
             is_state=True,
         ),
         tables=lambda _: (),
         colors=("Ring", "PickUp", "Punch", "SendIndication", "DataIndication"),
+        _narration=Narration(name_arrows=_name_arrows),
         _maintenance=("p2pkit.protocols.traversal",),
     ),
     TraversalWrapper: Description(

@@ -112,7 +112,7 @@ class Line(NamedTuple):
 
     One that `leads` to the result is green and lies on a band, and one that `recedes`
     is faint. `reach` is the share of its way after which a partition stopped it, and
-    `at_s` is when it began.
+    `at_s` is when it began. One that `is_named` in the legend keeps its color.
     """
 
     source: str
@@ -127,11 +127,12 @@ class Line(NamedTuple):
     recedes: bool = False
     reach: float | None = None
     at_s: float = 0.0
+    is_named: bool = False
 
     @property
     def drawn_color(self) -> str:
         """The color of its arrow."""
-        return ROLE_COLORS["result"] if self.leads else self.color
+        return ROLE_COLORS["result"] if self.leads and not self.is_named else self.color
 
 
 class OperationScene(Scene):

@@ -3,10 +3,12 @@
 The live view, a still and a pyvis page all draw these same arrows and marks.
 """
 
+from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import Any, NamedTuple
 
 from p2pkit.calls.summary import CallMessage, CallSummary, Role
+from p2pkit.core.description import Description
 from p2pkit.core.value_text import counted
 from p2pkit.observe.frames import HUES, Note
 from p2pkit.protocols.wording import listed
@@ -72,7 +74,8 @@ MEANINGS: dict[str, dict[Role, str]] = {
 class Arrow(NamedTuple):
     """One message of the route; `label` is its hop, or empty.
 
-    One that `recedes` is drawn faintly, behind the others.
+    One that `recedes` is drawn faintly, behind the others. One that its protocol has
+    given a `name` has a `color` of its own, and lies on top.
     """
 
     source: str
@@ -83,6 +86,8 @@ class Arrow(NamedTuple):
     leads: bool
     at_s: float
     recedes: bool = False
+    name: str = ""
+    color: str = ""
 
 
 class Route(NamedTuple):
@@ -91,7 +96,8 @@ class Route(NamedTuple):
     `fills` has the color of each node that took part, for a picture whose protocol
     colors no node. Those in `ends`, the caller and the finders, have a ring. `named`
     begins with the caller. `note` says what is left out. `outsider` names an origin
-    that is no node, which is drawn in a corner.
+    that is no node, which is drawn in a corner. `step_colors` has the color of each
+    named message, by its number.
     """
 
     arrows: list[Arrow]
@@ -101,6 +107,7 @@ class Route(NamedTuple):
     legend: list[Swatch]
     note: str
     outsider: str
+    step_colors: Mapping[int, str] = {}
     fill_legend: tuple[Swatch, ...] = FILL_LEGEND
     spare_colors: Mapping[str, tuple[str, ...]] = SPARE_COLORS
 
@@ -117,10 +124,12 @@ def layout_beside_figure(layout: str | None, graph: Any) -> str | Positions | No
     return evened_out(places(graph, "force"))
 
 
-def route_of(summary: CallSummary, nodes: int = 0) -> Route:
+def route_of(
+    summary: CallSummary, nodes: int = 0, description: Description | None = None
+) -> Route:
     """Return the route of a summary, with one arrow for equal messages on a link.
 
-    `nodes` is the size of the overlay.
+    `nodes` is the size of the overlay. The protocol's `description` may name arrows.
     """
     links: dict[tuple[str, str, bool], CallMessage] = {}
     for message in sorted(
@@ -154,10 +163,50 @@ def route_of(summary: CallSummary, nodes: int = 0) -> Route:
     note = ""
     if len(arrows) < len(links):
         note = f"{len(arrows):,} of the route's {len(links):,} arrows are drawn"
-    legend = list(_legend(summary))
+    marked = _named_arrows(summary, description or Description())
+    arrows = _with_named(arrows, marked)
+    legend = [*_legend(summary), *_named_legend(arrows)]
+    colors = {arrow.number: arrow.color for arrow in marked[:MAX_LINES]}
     named = list(dict.fromkeys(named))
     outsider = summary.origin if summary.is_attack else ""
-    return Route(arrows, fills | ends, list(ends), named, legend, note, outsider)
+    fills |= ends
+    return Route(arrows, fills, list(ends), named, legend, note, outsider, colors)
+
+
+def _named_arrows(summary: CallSummary, description: Description) -> list[Arrow]:
+    """Return an arrow for each message that the protocol names, on the route or not."""
+    narration = description._narration
+    if summary.is_attack or not (narration and narration.name_arrows):
+        return []
+    arrows = []
+    for number, (name, hue) in sorted(narration.name_arrows(summary.messages).items()):
+        arrow = _arrow(summary.messages[number - 1], is_numbered=False)
+        arrows.append(arrow._replace(name=name, color=HUES[hue]))
+    return arrows
+
+
+def _with_named(arrows: list[Arrow], named: list[Arrow]) -> list[Arrow]:
+    """Add the first arrow of each name on each link; a message keeps its label."""
+    links: dict[tuple[str, str, str, bool], Arrow] = {}
+    for arrow in named:
+        link = arrow.source, arrow.target, arrow.name, arrow.role == "lost"
+        links.setdefault(link, arrow)
+    by_number = {arrow.number: arrow for arrow in arrows}
+    for arrow in list(links.values())[:MAX_LINES]:
+        plain = by_number.get(arrow.number, arrow)
+        by_number[arrow.number] = arrow._replace(label=plain.label)
+    return [by_number[number] for number in sorted(by_number)]
+
+
+def _named_legend(arrows: Iterable[Arrow]) -> list[Swatch]:
+    rows = (
+        Swatch("dash", arrow.color, f"{arrow.name} (lost)")
+        if arrow.role == "lost"
+        else Swatch("line", arrow.color, arrow.name)
+        for arrow in arrows
+        if arrow.name
+    )
+    return list(dict.fromkeys(rows))
 
 
 def _is_numbered(summary: CallSummary, arrows: int) -> bool:
@@ -216,13 +265,18 @@ def with_route(picture: Picture, route: Route) -> Picture:
     names = {dot.name for dot in picture.dots}
     arrows = [arrow for arrow in route.arrows if {*arrow[:2]} <= names]
     titles = {line.number: line.title for line in picture.path}
-    width = 2.2 * width_factor(len(arrows))
+    counts = Counter(arrow.name for arrow in arrows)
+
+    def width_of(arrow: Arrow) -> float:
+        width = 2.2 * width_factor(counts[arrow.name])
+        return width if arrow.name or arrow.role == "useful" else 0.7 * width
+
     lines = [
         Line(
             arrow.source,
             arrow.target,
-            ROLE_COLORS[arrow.role],
-            width if arrow.role == "useful" else 0.7 * width,
+            arrow.color or ROLE_COLORS[arrow.role],
+            width_of(arrow),
             arrow.role == "lost",
             arrow.number,
             titles.get(arrow.number, f"{arrow.source} to {arrow.target}"),
@@ -230,8 +284,9 @@ def with_route(picture: Picture, route: Route) -> Picture:
             arrow.leads,
             arrow.recedes,
             at_s=arrow.at_s,
+            is_named=bool(arrow.name),
         )
-        for arrow in sorted(arrows, key=lambda arrow: (arrow.leads, arrow.number))
+        for arrow in sorted(arrows, key=lambda x: (bool(x.name), x.leads, x.number))
     ]
     if has_own_colors(picture, route):
         route = _with_rings_only(route, picture.legend)

@@ -17,6 +17,7 @@ from p2pkit.view.model.partition import CUT_COLOR
 from p2pkit.view.model.picture import (
     EDGE_COLOR,
     KEY_COLOR,
+    ROLE_COLORS,
     EdgeGroup,
     Line,
     NodeMarker,
@@ -675,7 +676,7 @@ def _hop_svg(line: Line, drawing: Drawing) -> str:
     way = (
         f'<path d="M{x1:.0f} {y1:.0f}Q{xc:.0f} {yc:.0f} {x2:.0f} {y2:.0f}" fill="none" '
     )
-    band = f'{way}stroke="{color}" stroke-width="9" opacity=".4"/>'
+    band = f'{way}stroke="{ROLE_COLORS["result"]}" stroke-width="9" opacity=".4"/>'
     hop = (
         f'{band if line.leads else ""}{way}stroke="{color}" '
         f'stroke-width="{2.5 if line.leads else line.width:.1f}"{dash}>'

@@ -82,9 +82,9 @@ class CallPainter:
         graph.graph["id_bits"] = self._id_bits
         hints = chain([description.layout], (kind for *_, kind in scene.edges))
         figure = draw_figure(summary, graph, hints, self._frame_store.layout, scene)
-        route = (
-            route_of(summary, len(scene.nodes))._asdict() if summary.forward else None
-        )
+        route = None
+        if summary.forward:
+            route = route_of(summary, len(scene.nodes), description)._asdict()
         message |= {"figure": figure.parts(), "route": route}
         call = Call(summary, description, figure=figure)
         return drawn._replace(message=message, call=call)

@@ -2,6 +2,7 @@
 // fly by the wall clock; marks of the recording, placed by the moment shown; and, in slow or
 // paused virtual time, the simulator's own queue ("flights").
 
+import { FADED } from "./modules/decorations.js";
 import { lostAt } from "./modules/partition.js";
 
 const LOST_AT = 0.6; // the share of its way after which a lost message ends, if no partition stops it
@@ -116,10 +117,21 @@ class Pulses extends Layer {
     this.large = [];
     this.dots = [];
     this.paintMessages(context, passing.filter(([mark]) => mark.kind === "message" && mark !== chosen));
+    const isFaded = view.player.hasCall && !view.player.isOvertaken, hasHops = view.player.hops.length > 0;
+    if (isFaded && hasHops && passing.length) this.fade(context);
     view.player.paint(context, this, now); // dims what is painted so far
     for (const one of flights) this.paintLarge(context, one.message, one.share, one.lane, flights.length <= MAX_NAMED);
     if (chosen && chosen.id === undefined) this.paintLarge(context, chosen, 0.5, 0, true);
     this.paintNames(context);
+    if (isFaded && !hasHops && !chosen) this.fade(context);
+  }
+
+  // What is painted so far is no part of the call in the headline.
+  fade(context) {
+    context.save();
+    Object.assign(context, { globalCompositeOperation: "destination-out", globalAlpha: 1 - FADED, fillStyle: "#000" });
+    context.fillRect(0, 0, 2 * this.half.x, 2 * this.half.y);
+    context.restore();
   }
 
   moveFlights(now) {

@@ -17,6 +17,7 @@ const RECEDED = 0.3; // the opacity of an arrow that gives way to the route to t
 const MAX_THICK = 24; // arrows of a route up to which all are thick
 const NUMBER_SHARES = [0.72, 0.62, 0.52, 0.82, 0.42, 0.32]; // where along a hop its number may stand
 const BEND = 0.45; // how far a hop bends toward the middle of a circle
+const ASIDE_PX = 36; // how far a named arrow bends to its side
 const prefersStill = () => matchMedia("(prefers-reduced-motion: reduce)").matches;
 const KEY_AWAY = 1.16; // how far from the middle the key is, if nodes stand on a circle
 
@@ -52,10 +53,15 @@ class Player {
 
   get hasPackets() { return this.isFollowing && this.message === this.view.played && this.view.about.can.includes("hop"); }
 
+  // Whether the headline is about a call, which may have sent nothing.
+  get hasCall() { return Boolean(this.route || this.cost); }
+
+  get isOvertaken() { return Boolean(this.since) && this.view.about.can.includes("work"); }
+
   // Other traffic would hide the picture of an operation, and is of another time than its steps.
   // But after a fault, the reader of a demo wants to see how its nodes react.
   get hidesTraffic() {
-    const { figure, isLive, about } = this.view, isOvertaken = this.since && about.can.includes("work");
+    const { figure, isLive } = this.view, { isOvertaken } = this;
     return !this.isAtRest || (this.hops.length > 0 && (figure.isShown || this.pictures.isOfOperation) && isLive && !isOvertaken);
   }
 
@@ -208,7 +214,7 @@ class Player {
     const layer = this.view.pulses;
     let found = null, reach = HOVER_PX;
     for (const hop of layer.half && this.path.length && !this.view.stage.hovered ? this.arrows : []) {
-      const ends = layer.ends(hop.source, hop.target), at = ends && hop.number <= this.hops.length && ((share) => this.along(layer, ends, share * (lostAt(this.view, hop) ?? 1)));
+      const ends = this.endsOf(layer, hop), at = ends && hop.number <= this.hops.length && ((share) => this.along(layer, ends, share * (lostAt(this.view, hop) ?? 1)));
       const samples = at ? 2 * Math.hypot(ends[2] - ends[0], ends[3] - ends[1]) / HOVER_PX : 0;
       for (let sample = 1; sample < samples; sample++) {
         const [along, over] = at(sample / samples), far = Math.hypot(along - x, over - y);
@@ -282,7 +288,7 @@ class Player {
     const [muted, others] = [true, false].map((is) => begun.filter((hop) => Boolean(styleOf(hop).isMuted) === is));
     const arrows = this.route ? this.arrows.filter((hop) => !(hop.began > now)) : [...muted, ...others];
     for (const hop of [...arrows, ...(current ? [current] : [])]) {
-      const ends = layer.ends(hop.source, hop.target), share = hop.moving ? Math.min(1, (now - hop.began) / hop.lasts_ms) : 1;
+      const ends = this.endsOf(layer, hop), share = hop.moving ? Math.min(1, (now - hop.began) / hop.lasts_ms) : 1;
       context.globalAlpha = current && hop !== current ? 0.3 : hop.recedes ? RECEDED : styleOf(hop).isMuted && !current && !this.route ? 0.55 : 1;
       if (ends) this.paintHop(context, layer, hop, ends, share, hop === current);
     }
@@ -300,13 +306,14 @@ class Player {
 
   color(hop) {
     const { looks } = this.view, { isFailed, isMuted } = styleOf(hop);
+    if (this.route?.namedColor(hop)) return this.route.namedColor(hop);
     if (isFailed || (isMuted && !(hop.leads && this.route))) return isFailed ? looks.colors.failed : looks.colors.roles.wasted;
     if (hop.role === "answer" || (hop.leads && this.route)) return looks.colors.roles.result;
     return looks.colors.roles[["back", "again"].includes(hop.role) ? "other" : "useful"];
   }
 
   paintHop(context, layer, hop, ends, share, isCurrent) {
-    const { dashes, width } = styleOf(hop);
+    const { dashes, width } = styleOf(hop.name && hop.ok ? { ok: true } : hop);
     const [x1, y1, x2, y2] = ends, [bent_x, bent_y] = this.bend(layer, ends);
     // From rim to rim, so that many arrows do not hide the color of their node.
     const length = Math.hypot(x2 - x1, y2 - y1), start = Math.min(0.3, layer.radius(hop.source) / length);
@@ -315,7 +322,7 @@ class Player {
     const [x, y] = this.along(layer, ends, reach);
     const by = between([...between([x1, y1, bent_x, bent_y], reach), x, y], start / reach);
     context.strokeStyle = context.fillStyle = this.color(hop);
-    const count = (this.route?.arrows ?? this.hops).length;
+    const count = (this.route ? this.route.byName.get(hop.name ?? "") ?? this.route.arrows : this.hops).length;
     context.beginPath();
     context.moveTo(...this.along(layer, ends, start));
     context.quadraticCurveTo(...by, x, y);
@@ -335,8 +342,20 @@ class Player {
     context.fill();
   }
 
+  // The two points of a hop, and how far it bends to its side.
+  endsOf(layer, { source, target, number }) {
+    const ends = layer.ends(source, target);
+    return ends && [...ends, this.route?.bent.has(number) ? ASIDE_PX : 0];
+  }
+
+  bend(layer, ends) {
+    const [x1, y1, x2, y2, aside = 0] = ends, [x, y] = this.inward(layer, ends);
+    const share = aside / (Math.hypot(x2 - x1, y2 - y1) || 1);
+    return [x + share * (y2 - y1), y - share * (x2 - x1)];
+  }
+
   // Inward on a circle, as in stills, or neighbors would hide it.
-  bend(layer, [x1, y1, x2, y2]) {
+  inward(layer, [x1, y1, x2, y2]) {
     if (this.view.drawing.axis) return this.view.drawing.bend(layer, [x1, y1, x2, y2]);
     const [middle_x, middle_y] = layer.toPage({ x: 0, y: 0 }), rim = SCALE * layer.scale;
     const isOnRim = (x, y) => Math.abs(Math.hypot(x - middle_x, y - middle_y) - rim) < 1;
@@ -360,7 +379,7 @@ class Player {
   }
 
   paintNumber(context, layer, hop, text) {
-    const ends = layer.ends(hop.source, hop.target), { inks } = this.view.looks;
+    const ends = this.endsOf(layer, hop), { inks } = this.view.looks;
     if (!ends || hop.moving || hop.role === "back") return;
     const reach = lostAt(this.view, hop) ?? 1;
     const spot = layer.room.find(NUMBER_SHARES.map((share) => this.along(layer, ends, share * reach)), [17, 17]);

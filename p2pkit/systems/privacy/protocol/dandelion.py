@@ -36,6 +36,12 @@ class Stemmed(core.Heard, frozen=True):
     """A node started or received a rumor in its stem phase."""
 
 
+class EmbargoExpired(core.Event, frozen=True):
+    """A rumor that a node passed on in its stem phase has not come back as fluff."""
+
+    what: bytes
+
+
 class DandelionConfig(DiffusionConfig, frozen=True, kw_only=True):
     """Settings of Dandelion."""
 
@@ -102,8 +108,12 @@ class Dandelion(Diffusion):
         # If the stem is dropped, a node on it starts the diffusion. The wait is random,
         # or that node would always be the source.
         wait_s = self.config.embargo_s * (1 + self.ctx.rng.expovariate(1))
-        fluff = partial(self._diffuse, body, None)
+        fluff = partial(self._end_embargo, body)
         self.embargoes[rumor_id(body)] = self.ctx.after(wait_s, fluff)
+
+    def _end_embargo(self, body: bytes) -> None:
+        self.ctx.emit(EmbargoExpired(rumor_id(body)))
+        self._diffuse(body, None)
 
     def _route(self, sender: Address | None) -> Address:
         """Return the stem peer for a sender's rumors, or for our own if None.

@@ -1,6 +1,6 @@
 """Dandelion and onion routing: actions, scenes and tables, see `core.description`."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from functools import partial
 from itertools import pairwise
 from typing import Any
@@ -11,20 +11,25 @@ from p2pkit.core.description import (
     Chart,
     Description,
     Drawing,
+    Hue,
     Look,
+    Narration,
     Overview,
     PanelTable,
     Peer,
     Scene,
     Script,
+    Stage,
     Trail,
+    _ArrowNames,
+    _Sent,
     expect,
 )
 from p2pkit.core.value_text import counted
 from p2pkit.protocols.rumor import Learned, rumor_id
 from p2pkit.protocols.scripts import await_spread, random_workload, receivers
 from p2pkit.protocols.useful import of_class
-from p2pkit.systems.privacy.protocol.dandelion import Dandelion, Stemmed
+from p2pkit.systems.privacy.protocol.dandelion import Dandelion, EmbargoExpired, Stemmed
 from p2pkit.systems.privacy.protocol.onion import HOPS, Onion
 
 STEM_TIMEOUT_S = 60.0
@@ -53,16 +58,34 @@ def publish(node: Actor, text: str = "hello") -> Script:
         reached, f"the diffusion of {text!r} to start", STEM_TIMEOUT_S
     )
     summary = yield from await_spread(stage, repr(text), reached)
-    stem = [name for name, event in stage.events(Stemmed) if event.what == rumor]
-    first = (
+    return f"{node} sent {text!r} {_way_of(stage, rumor, node.name)}; {summary}."
+
+
+def _way_of(stage: Stage, rumor: bytes, source: str) -> str:
+    """Return how a rumor got to the node that diffused it, and why that one did."""
+    stem = [event for _, event in stage.events(Stemmed) if event.what == rumor]
+    diffusers = (
         name
         for name, event in stage.events(Learned)
         if event.what == rumor and not event.sender
     )
-    way = f"along a stem of {counted(len(stem), 'node')}" if stem else "in an onion"
-    return (
-        f"{node} sent {text!r} {way}, and {next(first, node)} diffused it; {summary}."
-    )
+    first = next(diffusers, source)
+    if not stem:
+        return f"in an onion, and {first} diffused it"
+    way = f"along a stem of {counted(len(stem), 'node')}"
+    if (first, EmbargoExpired(rumor)) in stage.events(EmbargoExpired):
+        return f"{way}, and {first} started the fluff when its embargo timer expired"
+    if first in {stage.name_of(event.sender) for event in stem if event.sender}:
+        return f"{way}, which looped back to {first}, so {first} started the fluff"
+    return f"{way}, and {first} started the fluff by chance"
+
+
+def _name_stem(messages: Sequence[_Sent]) -> _ArrowNames:
+    stem = [sent.number for sent in messages if sent.kind == "Stem"]
+    names: dict[int, tuple[str, Hue]] = dict.fromkeys(stem, ("stem hop", "green"))
+    if stem:
+        names[stem[-1]] = "end of the stem", "blue"
+    return names
 
 
 def send(node: Actor, to: Actor | None = None, text: str = "hello") -> Script:
@@ -164,6 +187,7 @@ DESCRIPTIONS = {
         tables=_route_tables,
         useful=of_class("Stem", "Tell"),
         colors=("Stem", "Tell"),
+        _narration=Narration(name_arrows=_name_stem),
         _maintenance=("p2pkit.systems.privacy",),
     ),
     Onion: Description(

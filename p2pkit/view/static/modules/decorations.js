@@ -13,7 +13,7 @@ const MAX_EQUAL_LABELS = 3; // more would bury the picture, and say nothing new
 const POINTED_SHAPES = ["triangle", "triangleDown", "star"]; // they fill about half of their radius
 const CELLS_PER_ROW = 8;
 const KEY_LANES = 3;
-const FADED = 0.4; // the opacity of the arrows that a sentence is not about
+export const FADED = 0.4; // the opacity of the arrows that a sentence is not about
 const LABEL_SHARES = [0.5, 0.4, 0.6, 0.3, 0.7]; // where along an arrow its label may stand
 const TIGHT_GROUP_MARGIN = 4; // pixels, where the usual margin would take in another node
 const MAX_GROUP_BOXES = 3; // a group that is scattered more widely among other nodes gets no box
@@ -229,7 +229,7 @@ export function trailCurve({ layer, px, drawing }, from, to, gap = 0) {
 // The trails among `marked` stand out from the others.
 export function paintTrails(tools, marked = []) {
   const { context, px, drawing } = tools, labels = [], texts = marked.map(String);
-  const { route } = drawing.view.player; // they are no part of it, so they recede
+  const { hasCall } = drawing.view.player; // they are no part of it, so they recede
   for (const trail of drawing.trails) {
     const [names, label, name, isDashed, width = 1] = trail, isMarked = texts.includes(String(trail));
     const color = drawing.trailColor(name);
@@ -242,7 +242,7 @@ export function paintTrails(tools, marked = []) {
       if (!arrow) continue;
       last = arrow;
       if (isMarked) paintBand(context, last.path, 0.75 * px);
-      context.globalAlpha = route || (marked.length && !isMarked) ? FADED : 1;
+      context.globalAlpha = hasCall || (marked.length && !isMarked) ? FADED : 1;
       context.stroke(last.path);
       const { end: [x, y], angle } = last, ahead = 0.7 * gap;
       arrowTip(context, [x + ahead * Math.cos(angle), y + ahead * Math.sin(angle)], angle, tip);
@@ -254,7 +254,7 @@ export function paintTrails(tools, marked = []) {
   }
   context.setLineDash([]);
   context.globalAlpha = 1;
-  for (const label of labels) placePill(tools, ...label);
+  for (const label of hasCall ? [] : labels) placePill(tools, ...label);
 }
 
 function paintBand(context, path, extra) {
