@@ -112,7 +112,7 @@ DESCRIPTIONS = {
                 COMPLETE: "green",
                 PARTIAL: "yellow",
             },
-            edges={"active": "cyan", "feeds": "incoming"},
+            edges={"active": "pink", "feeds": "incoming"},
         ),
         tables=_tables,
         useful=of_class("Chunk"),
