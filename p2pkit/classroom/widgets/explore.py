@@ -3,10 +3,10 @@
 import math
 import re
 import threading
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from copy import deepcopy
 from html import escape
-from itertools import product
+from itertools import chain, product
 from typing import Any
 
 from p2pkit.classroom.experiments import report_progress
@@ -25,6 +25,11 @@ MAX_SITE_FRAMES = 16
 _DEBOUNCE_S = 0.05
 """How long sliders must rest before a run, so that a drag skips values on its way."""
 
+_GHOST_COLORS = {"Gray": "#b4b4b4", "Yellow": "#e6c800", "Pink": "#f070d0"}
+"""The colors for the previous plot, in order of preference."""
+_DISTINCT_RGB = 0.3
+"""Two colors can be told apart from this distance on, with channels from 0 to 1."""
+
 _SLIDER_JS = (
     "const all=[...this.querySelectorAll('input')],"
     "find=()=>this.querySelector(`[data-at='${all.map(s=>s.value)}']`);"
@@ -40,7 +45,8 @@ class Explore:
 
     A slider's move runs `draw` in a background thread. Plots are cached. Runs made
     with `each` or `sweep` move a progress bar, and stop when a slider moves again.
-    The previous plot stays in gray behind the new one, if both have the same axes.
+    The previous plot stays behind the new one, if both have the same axes. It is gray,
+    or has another color if the new plot uses gray.
 
     Parameters
     ----------
@@ -107,8 +113,13 @@ class Explore:
         axes = cached.findobj(load("matplotlib.axis", "view").Axis)
         figure = deepcopy(cached, {id(axis.units): axis.units for axis in axes})
         pairs = zip(figure.axes, old.axes if old else (), strict=False)
-        ghosts = [ghost for ax, before in pairs for ghost in _draw_ghost(ax, before)]
-        note = f"<p>Gray: {escape(self._settings(previous))}</p>" if ghosts else ""
+        color = _ghost_color(figure)
+        ghosts = [
+            ghost
+            for ax, before in pairs
+            for ghost in _draw_ghost(ax, before, _GHOST_COLORS[color])
+        ]
+        note = f"<p>{color}: {escape(self._settings(previous))}</p>" if ghosts else ""
         return output.image(figure) + note
 
     def widget(self) -> Any:
@@ -242,23 +253,46 @@ class _LiveWidget:
             return f'<pre role="alert">{escape(reason)}</pre>'
 
 
-def _draw_ghost(ax: Any, old: Any) -> list[Any]:
-    """Draw the lines, dots and bars of `old` on `ax` in gray; return what was drawn."""
+def _ghost_color(figure: Any) -> str:
+    """Return the name of the first ghost color that is unlike all colors of a plot."""
+    to_rgb = load("matplotlib.colors", "view").to_rgb
+    used = [color for ax in figure.axes for color in _colors(ax)]
+
+    def distance(name: str) -> float:
+        ghost = to_rgb(_GHOST_COLORS[name])
+        return min([_DISTINCT_RGB, *(math.dist(ghost, color) for color in used)])
+
+    return max(_GHOST_COLORS, key=distance)
+
+
+def _colors(ax: Any) -> Iterator[list[float]]:
+    """Yield the RGB colors of lines, dots and bars, as they look on white."""
+    to_rgba = load("matplotlib.colors", "view").to_rgba_array
+    groups = [to_rgba(line.get_color(), line.get_alpha()) for line in ax.lines]
+    for shape in (*ax.patches, *ax.collections):
+        groups += [to_rgba(shape.get_facecolor()), to_rgba(shape.get_edgecolor())]
+    for *rgb, alpha in chain(*groups):
+        yield [1 - alpha * (1 - channel) for channel in rgb]
+
+
+def _draw_ghost(ax: Any, old: Any, color: str) -> list[Any]:
+    """Draw the lines, dots and bars of `old` on `ax`; return what was drawn."""
     if not ax.axison or _meaning(ax) != _meaning(old):
         return []
     drawn = []
-    gray = {"color": "#b4b4b4", "zorder": 1.5}  # over bars, under lines
+    has_bars = any(patch.get_fill() for patch in ax.patches)
+    look = {"color": color, "zorder": 1.5 if has_bars else 0.9}  # over bars only
     for line in old.lines:
         if line.get_transform() is old.transData:  # not a reference line
             style = {k: getattr(line, f"get_{k}")() for k in ("ls", "ds", "marker")}
-            drawn += ax.plot(*line.get_xydata().T, **style, **gray)
+            drawn += ax.plot(*line.get_xydata().T, **style, **look)
     for dots in old.collections:
         if dots.get_offset_transform() is old.transData:
-            drawn += ax.plot(*dots.get_offsets().T, ".", **gray)
+            drawn += ax.plot(*dots.get_offsets().T, ".", **look)
     for bar in old.patches:
         if bar.get_data_transform() is old.transData:
             outline = bar.get_patch_transform().transform_path(bar.get_path())
-            drawn += ax.plot(*outline.vertices.T, linewidth=1, **gray)
+            drawn += ax.plot(*outline.vertices.T, linewidth=1, **look)
     if drawn and not ax.get_autoscalex_on():
         ax.set_xlim(_widened(ax.get_xlim(), old.get_xlim()))
     if drawn and not ax.get_autoscaley_on():

@@ -341,6 +341,40 @@ def test_only_the_previous_plot_stays_as_a_ghost(kind, monkeypatch):
         assert shown[-1].axes[0].get_ylim()[1] >= before
 
 
+@pytest.mark.parametrize(
+    ("draw", "name"),
+    [
+        (lambda ax, a: ax.plot([a, a], color="0.7"), "Yellow"),
+        (lambda ax, a: ax.plot([a, a], "ko", alpha=0.4), "Yellow"),
+        (lambda ax, a: ax.stairs([a, a], color="#999999"), "Yellow"),
+        (lambda ax, a: ax.scatter([1], [a], color="silver"), "Yellow"),
+        (lambda ax, a: ax.bar([1, 2], [a, a], color=["0.8", "gold"]), "Pink"),
+    ],
+    ids=["line", "translucent black", "steps", "dots", "bars"],
+)
+@pytest.mark.slow
+def test_the_ghost_has_a_color_that_the_plot_does_not_use(draw, name, monkeypatch):
+    shown = []
+    monkeypatch.setattr(output, "image", lambda figure: shown.append(figure) or "")
+
+    assert move(Explore(draw, a=[2, 1]).widget(), 1) == f"<p>{name}: a = 2</p>"
+
+    ghost = shown[-1].axes[0].lines[-1]
+    assert max(ghost.get_ydata()) == 2
+    assert ghost.get_c() == {"Yellow": "#e6c800", "Pink": "#f070d0"}[name]
+
+
+@pytest.mark.slow
+def test_the_ghost_does_not_cover_the_current_steps(monkeypatch):
+    shown = []
+    monkeypatch.setattr(output, "image", lambda figure: shown.append(figure) or "")
+
+    move(Explore(lambda ax, a: ax.stairs([2, a]), a=[2, 1]).widget(), 1)
+
+    (ax,) = shown[-1].axes
+    assert ax.lines[0].zorder < ax.patches[0].zorder
+
+
 @pytest.mark.slow
 def test_limits_that_a_plot_sets_make_room_for_its_ghost(monkeypatch):
     shown = []
