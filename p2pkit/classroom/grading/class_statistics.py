@@ -142,9 +142,12 @@ def by_check(results: Sequence[Result]) -> "pd.DataFrame":
     return data_frame(rows)
 
 
-def common_failures(results: Sequence[Result], most: int = 10) -> "pd.DataFrame":
-    """Return the most frequently failed properties, or checks if they have none.
+def common_failures(
+    results: Sequence[Result], most: int | None = None
+) -> "pd.DataFrame":
+    """Return the failed properties, or checks if they have none, most frequent first.
 
+    `most` limits the number of rows.
     Written answers are left out, and so are checks skipped after an earlier failure.
     """
     counts: Counter[tuple[str, str, str]] = Counter()

@@ -2,9 +2,10 @@
 
 from pathlib import Path
 
+import pandas as pd
 import pytest
 
-from p2pkit.classroom.grading.results import Result, encode_result
+from p2pkit.classroom.grading.results import CheckResult, Result, encode_result
 from p2pkit.classroom.lab_files import read
 
 pytestmark = pytest.mark.usefixtures("one_processor")
@@ -64,3 +65,28 @@ def test_a_copy_in_the_teachers_folder_follows_the_settings(
 
     assert run_first_cells(tmp_path, monkeypatch) == graded
     assert "LAB is lab10_chain" in capsys.readouterr().out
+
+
+def test_the_tables_show_every_student_check_and_failure(
+    course: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    checks = tuple(CheckResult(f"1.{n}", f"rule {n}.", "", 1, 0) for n in range(70))
+    graded = [Result(f"s{n:03}", "lab1_gossip", "", 70, 0, checks) for n in range(80)]
+    (course / "grades").mkdir()
+    (course / "grades" / "grades.json").write_bytes(encode_result(graded))
+    monkeypatch.chdir(course)
+    cells = {cell.id: cell.source for cell in read(LABS / "instructor.ipynb").cells}
+    namespace: dict[str, object] = {}
+
+    def shown(name: str) -> str:
+        *statements, last = cells[name].splitlines()
+        exec("\n".join(statements), namespace)
+        return eval(last, namespace)._repr_html_()
+
+    with pd.option_context("display.max_rows", 60, "display.max_columns", 20):
+        exec(cells["instructor-01"] + "\n" + cells["instructor-02"], namespace)
+        students, failures = shown("instructor-04"), shown("instructor-09")
+
+    assert all(result.student in students for result in graded)
+    assert all(f"<th>{check.id}</th>" in students for check in checks)
+    assert all(check.sentence in failures for check in checks)
