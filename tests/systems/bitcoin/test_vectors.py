@@ -50,6 +50,33 @@ def test_genesis_block_hash_matches_mainnet():
     assert work.is_proven(main)
 
 
+def test_changing_any_digit_of_the_first_blocks_bits_voids_its_proof():
+    digits = "1d00ffff"
+    changed = {
+        int(digits[:place] + digit + digits[place + 1 :], 16)
+        for place in range(8)
+        for digit in "0123456789abcdef"
+    }
+    proven = {
+        bits
+        for bits in changed
+        if work.is_proven(genesis(1231006505, bits, 2083236893).header)
+    }
+
+    assert proven == {0x1D00FFFF}
+
+
+@pytest.mark.parametrize(
+    "bits", [0x2D00FFFF, 0x20FFFFFF, 0x20000000], ids=["overflow", "negative", "zero"]
+)
+def test_bits_that_encode_no_target_cannot_be_mined(bits):
+    headers = [genesis(1231006505, bits, nonce).header for nonce in range(20)]
+
+    assert not any(map(work.is_proven, headers))
+    with pytest.raises(ValueError, match=f"no hash can meet bits={bits:#x}"):
+        work.solve(headers[0])
+
+
 def test_the_merkle_root_of_block_100_000_reproduces():
     txids = [
         "8c14f0db3df150123e6f3dbbf30f8b955a8249b62ac1d1ff16284aefa3d06d87",

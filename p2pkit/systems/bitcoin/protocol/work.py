@@ -40,12 +40,25 @@ def work_of(bits: int) -> int:
     return (1 << 256) // (target_of(bits) + 1)
 
 
+def _is_target(bits: int) -> bool:
+    """Return whether `bits` encodes a positive number that is no longer than a hash."""
+    is_negative = bits & 0x800000
+    return not is_negative and 0 < target_of(bits) < 1 << 256
+
+
 def is_proven(header: Header) -> bool:
-    return int.from_bytes(header.hash, "little") <= target_of(header.bits)
+    number = int.from_bytes(header.hash, "little")
+    return number <= target_of(header.bits) and _is_target(header.bits)
 
 
 def solve(header: Header) -> Header:
     """Try nonces until the hash meets the target; no faster method is known."""
+    if not _is_target(header.bits):
+        reason = (
+            f"no hash can meet bits={header.bits:#010x}: its target is zero, negative "
+            f"or longer than 256 bits; try {EASIEST_BITS:#010x}"
+        )
+        raise ValueError(reason)
     while not is_proven(header):
         header = replace(header, nonce=header.nonce + 1)
     return header
