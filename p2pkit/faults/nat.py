@@ -37,6 +37,9 @@ class Nat:
     """The mapping and filtering state of one NAT."""
 
     def __init__(self, home: Home) -> None:
+        if home.kind not in KINDS:
+            reason = f"a NAT is one of {', '.join(KINDS)}, not {home.kind!r}"
+            raise ValueError(reason)
         self.home = home
         # (inside address, peer) -> outside port, random for a symmetric NAT
         self._ports: dict[tuple[Address, Address], int] = {}

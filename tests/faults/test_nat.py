@@ -36,3 +36,8 @@ def test_full_nat_table_rejects_new_flows_until_old_ones_expire(router):
     assert router.inbound(PEER, outside[1], 2) == INSIDE
     assert router.outbound(INSIDE, PEER, 2, rng) == outside
     assert router.outbound(INSIDE, ("198.18.2.1", 19), 31, rng)
+
+
+def test_rejects_an_unknown_type():
+    with pytest.raises(ValueError, match=r"one of full-cone, .* not 'cone'"):
+        nat.Nat(nat.Home("cone", "198.18.1.1", (INSIDE,)))
