@@ -3,6 +3,9 @@
 import pytest
 
 from p2pkit.scenes.director import director
+from p2pkit.sim import Simulation
+from p2pkit.systems.edonkey.protocol import Edonkey, EdonkeyConfig
+from p2pkit.systems.edonkey.protocol.description import DESCRIPTIONS
 from tests.systems.scene_user import using
 
 
@@ -28,3 +31,17 @@ def test_green_leads_straight_to_the_owner(scene):
 
     green = [(sent.source, sent.target) for sent in summary.messages if sent.leads]
     assert (green, summary.finders) == ([("n07", "n01")], ["n01"])
+
+
+@pytest.mark.parametrize(("parts", "squares"), [(1, 1), (10, 10), (16, 16), (45, 15)])
+def test_the_squares_cover_the_whole_file(parts, squares):
+    look = DESCRIPTIONS[Edonkey].drawing.look
+    config = EdonkeyConfig(part_bytes=1000)
+    node = Simulation(seed=1).add("n01", Edonkey, ("127.1.0.2", 4662), config=config)
+    source = node.protocol
+    source.share("a song.mp3", bytes(1000 * parts - 1))
+    (file,) = source.files.values()
+    assert look(source).cells == ["verified part"] * squares
+
+    file.have ^= 1 << parts - 1  # the last part
+    assert look(source).cells == ["verified part"] * (squares - 1) + [""]

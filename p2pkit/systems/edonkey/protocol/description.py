@@ -2,6 +2,8 @@
 
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
+from itertools import batched
+from math import ceil
 
 from p2pkit.core.description import (
     SAMPLE_WORDS,
@@ -23,6 +25,7 @@ from p2pkit.systems.edonkey.protocol.node import Edonkey
 from p2pkit.systems.edonkey.protocol.server import Ed2kServer
 
 PART_BYTES = 10_240
+MAX_CELLS_PER_FILE = 16
 
 SERVER = "index server"
 HIGH = "high ID"
@@ -116,6 +119,13 @@ def _drop_copy(node: Edonkey, name: str) -> None:
             node.unshare(str(file.link))
 
 
+def _cells(have: int, parts: int) -> Iterator[str]:
+    """Yield a square per part; in a long file, per run of parts, filled if all are."""
+    per_cell = max(1, ceil(parts / MAX_CELLS_PER_FILE))
+    for run in batched(range(parts), per_cell, strict=False):
+        yield PART * all(have >> part & 1 for part in run)
+
+
 def _look(node: Edonkey) -> Look:
     """Draw the parts of a peer's two newest files, its upload slots and its queue."""
     if node.server:
@@ -123,7 +133,7 @@ def _look(node: Edonkey) -> Look:
     me = node.ctx.me.address
     uploads = node.uploads
     files = list(node.files.values())
-    parts = [PART * (x.have >> i & 1) for x in files[-2:] for i in range(x.parts)[:8]]
+    parts = [cell for file in files[-2:] for cell in _cells(file.have, file.parts)]
     trails = [
         Trail((me, (x.peer.stream[0], x.peer.port)), kind, kind, dashed=kind == QUEUED)
         for kind, peers in ((SLOT, uploads.slots), (QUEUED, uploads.queue))
