@@ -292,19 +292,22 @@ def test_presenter_keys_work_after_a_button_and_a_typed_action(visitor, view):
     assert visitor.errors == []
 
 
-def test_drawing_keeps_its_height_whatever_the_legend_holds(visitor, view):
+def test_drawing_changes_its_height_only_for_the_longest_legend_yet(visitor, view):
     height_with = """async (view, count) => {
         view.pieces.legend = () =>
             Array.from({ length: count }, (_, i) => ["dot", "red", `category ${i}`]);
         view.chrome();
         for (let i = 0; i < 3; i++) await new Promise(requestAnimationFrame);
-        return view.holder.clientHeight;
+        const foot = view.legend.parentElement;
+        return [view.holder.clientHeight, foot.scrollHeight - foot.clientHeight];
     }"""
     visitor.open(view.url)
 
-    heights = [visitor.evaluate(height_with, x) for x in (0, 1, 30, 0, 30, 5)]
+    sizes = [visitor.evaluate(height_with, x) for x in (0, 30, 0, 1, 30, 5)]
 
-    assert len(set(heights)) == 1
+    heights, hidden_px = zip(*sizes, strict=True)
+    assert len(set(heights[1:])) == 1
+    assert not any(hidden_px)
     assert visitor.errors == []
 
 

@@ -181,7 +181,7 @@ DESCRIPTIONS = {
         drawing=Drawing(
             chart=Chart("Spread of the latest rumor"),
             colors={SOURCE: "red", STEM: "green", FLUFF: "yellow", UNAWARE: "gray"},
-            edges={"view": "faint", "stem": "blue"},
+            edges={"view": "faint", "stem": "purple"},
             combine=_draw_rumor,
         ),
         tables=_route_tables,
