@@ -5,7 +5,9 @@ the file ``SHA256.disk``. The manifest is replaced last and in one step, so a ba
 that is interrupted leaves the one before it whole.
 
 A folder in which a node runs with ``--state`` has version 2: the manifest names one
-node, whose disk is the database ``state.sqlite``.
+node, whose disk is the database ``state.sqlite``. A new folder gets an empty table,
+then the manifest, and then the rows. So a first start that is interrupted leaves no
+rows without a manifest.
 """
 
 import logging
@@ -134,14 +136,18 @@ class NodeFolder:
             if is_whole:  # nobody opens the database before a manifest names it
                 unused = manifest if manifest.is_file() else database
                 self._has_locks = node_database.can_lock(unused)
+            is_new = is_whole and not manifest.exists()
             try:
+                if is_new:
+                    node_database.create(database, has_locks=self._has_locks)
+                    _commit(self._path, self._manifest, set())
                 node_database.write_rows(
                     database, rows, is_whole=is_whole, has_locks=self._has_locks
                 )
             except node_database.DatabaseError as error:
                 reason = f"{database} cannot be written ({error}): {remedy}"
                 raise BackupError(reason) from error
-            if is_whole:
+            if is_whole and not is_new:
                 _commit(self._path, self._manifest, set())
         self._is_written = True
 
@@ -189,10 +195,11 @@ def read_backup(folder: Path, protocol: type) -> list[SavedState]:
 
 def read_state_folder(folder: Path, protocol: type) -> list[SavedState]:
     """Like `read_backup`, for the folder of a node that starts; a new one is empty."""
+    if _is_unfinished(folder):
+        return []
     if (folder / MANIFEST).exists():
         return read_backup(folder, protocol)
-    database = folder / DATABASE
-    if database.is_file() and database.stat().st_size:  # a start would empty it
+    if (folder / DATABASE).is_file():  # a start would empty it
         reason = (
             f"{folder} has {DATABASE}, but no {MANIFEST}: copy that from any folder in "
             "which this node ran with the same --listen, even a new one; or to start "
@@ -200,6 +207,24 @@ def read_state_folder(folder: Path, protocol: type) -> list[SavedState]:
         )
         raise BackupError(reason)
     return []
+
+
+def _is_unfinished(folder: Path) -> bool:
+    """Return whether a node's first start ended before it had stored any row."""
+    from p2pkit.cluster import node_database  # Pyodide may lack sqlite3
+
+    database = folder / DATABASE
+    manifest = folder / MANIFEST
+    if not database.is_file():
+        return False
+    has_locks = node_database.can_lock(manifest if manifest.is_file() else database)
+    try:
+        rows = node_database.count_rows(database, has_locks=has_locks)
+    except node_database.DatabaseError:
+        return False  # it may hold data; the caller reports it
+    if not manifest.exists():
+        return not rows
+    return rows == 0 and isinstance(_manifest(manifest), _NodeManifest)
 
 
 def _read_database(path: Path) -> bytes:

@@ -96,6 +96,20 @@ def _checksum(part: object, key: bytes, value: bytes) -> int:
     return crc32(value, crc32(repr((part, key)).encode()))
 
 
+def create(path: Path, *, has_locks: bool) -> None:
+    """Durably create the file and its table, unless they exist."""
+    with _transaction(path, has_locks) as database:
+        database.executescript(_SETTINGS + _SCHEMA)
+
+
+def count_rows(path: Path, *, has_locks: bool) -> int | None:
+    """Return the number of rows, or None if the file has no table yet."""
+    with _transaction(path, has_locks) as database:
+        if database.execute("SELECT name FROM sqlite_master").fetchone() is None:
+            return None
+        return int(database.execute("SELECT count(*) FROM p2pkit_state").fetchone()[0])
+
+
 def write_rows(
     path: Path,
     rows: Mapping[RowName, bytes | None],

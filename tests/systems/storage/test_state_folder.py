@@ -1,6 +1,7 @@
 """A store's ``--state`` folder holds every acknowledged write, and is a backup."""
 
 import asyncio
+import errno
 import json
 import os
 import random
@@ -276,6 +277,26 @@ def test_a_database_without_its_manifest_is_refused_and_left_alone(tmp_path):
     assert asyncio.run(start(new)) == set()
     shutil.copy(new / "backup.json", old)
     assert asyncio.run(start(old)) == {b"key"}
+
+
+@pytest.mark.parametrize(
+    "step",
+    ["node_database.create", "backup.replace_file", "node_database.write_rows"],
+)
+def test_a_first_start_that_fails_at_any_step_can_be_repeated(
+    tmp_path, monkeypatch, step
+):
+    def fill_the_disk(*args, **kwargs):
+        raise OSError(errno.ENOSPC, "No space left on device")
+
+    with monkeypatch.context() as patch:
+        patch.setattr(f"p2pkit.cluster.{step}", fill_the_disk)
+        with pytest.raises(BackupError, match="No space left"):
+            dynamo_folder(tmp_path)
+
+    dynamo_folder(tmp_path)
+
+    assert list(msgpack.decode(stored(tmp_path, Dynamo))[1]) == [b"key"]
 
 
 def test_a_cluster_restores_a_folder_and_can_overwrite_it(tmp_path):
