@@ -104,6 +104,30 @@ def readme() -> Costs:
     yield "the README's cell until its result, s", results_s[0] - began_s
 
 
+LARGE_SETTING = """
+from p2pkit import Cluster
+from p2pkit.core import Settings
+from p2pkit.textbook import Flooding
+
+class Reader(Flooding):
+    class Config(Settings, frozen=True):
+        table: object = None
+
+cluster = Cluster(Reader, 10, carrier="virtual", table=bytearray(80_000_000)).start()
+"""
+
+
+def cells() -> Costs:
+    """Run cells that do not use an open cluster, whose nodes share a large setting."""
+    with run_kernel() as kernel:
+        reply = kernel.execute_interactive(LARGE_SETTING, timeout=120)
+        assert reply["content"]["status"] == "ok"
+        began_s = time.perf_counter()
+        for _ in range(100):
+            kernel.execute_interactive("total = 1 + 1", timeout=120)
+        yield "100 cells beside a large setting, s", time.perf_counter() - began_s
+
+
 OWN_MODULE = """
 from dataclasses import dataclass
 from p2pkit.core import Message, MsgpackCodec, Protocol
@@ -312,7 +336,7 @@ def grade() -> Costs:
     yield "grading lab 0, s", took_s
 
 
-WAITING = readme, own_module, gets, failures, cost, frames, idle
+WAITING = readme, cells, own_module, gets, failures, cost, frames, idle
 COMPUTING = picture, rewinding, converged, trial, table, grade
 PARTS = {part.__name__: part for part in WAITING + COMPUTING}
 
