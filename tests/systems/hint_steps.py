@@ -32,9 +32,18 @@ def cells(rows):
 
 @hints("turn", "Select a node behind", "Call from one port-", "Call from one symm")
 def _(user, first, second):
-    for nat, way in (("port-restricted", "directly"), ("symmetric", "TURN relay")):
-        caller, callee, *_ = user.colored(f"{nat} NAT")
+    for nat, way in (("port-restricted", "hole punching"), ("symmetric", "TURN relay")):
+        behind = user.colored(f"{nat} NAT")
+        caller = behind.pop(int(first[1:]) % len(behind))
+        callee = behind[int(second[1:]) % len(behind)]
         assert way in user.act("call", caller, peer=callee)
+        arrows = set(user.arrows(way))
+        if way == "hole punching":
+            assert arrows == {(caller, callee), (callee, caller)}
+            assert "earlier call" in user.act("call", caller, peer=callee)
+        else:
+            relays = user.colored("public address")
+            assert any({(caller, x), (x, callee)} <= arrows for x in relays)
         assert user.table(caller, f"NAT table ({nat}")
         assert callee in [row[0] for row in cells(user.table(caller, "Paths"))]
 
@@ -77,11 +86,20 @@ def _(user, first, second):
     user.pause_workload()
     hops = set()
     for text in ("one", "two"):
-        user.act("publish", first, text=text)
-        hops |= {x[0][1] for x in user.trails if x[0][0] == first and not x[3]}
+        said = user.act("publish", first, text=text)
+        (end,) = user.arrows("end of the stem")
+        is_single = "a stem of 2 nodes, and" in said
+        stem = [end] if is_single else [*user.arrows("stem hop"), end]
+        assert stem[0][0] == first
+        assert all(a[1] == b[0] for a, b in pairwise(stem))
+        assert f"{end[1]} started the fluff" in said
+        assert ("looped back" in said) == (end[1] in dict(stem))
+        hops.add(stem[0][1])
     (hop,) = hops
     user.do("kill", node=hop)
-    assert f"{first} diffused it" in user.act("publish", first, text="three")
+    said = user.act("publish", first, text="three")
+    assert f"{first} started the fluff when its embargo timer expired" in said
+    assert user.arrows("end of the stem (lost)") == [(first, hop)]
     assert user.cluster.trace.of(Stemmed)[-1].node == first
 
 
@@ -112,6 +130,7 @@ def _(user, first, second):
     assert "hello" in user.act("get", second)
     user.do("kill", node=first)
     assert "hello" in user.act("get", "n00")
+    assert user.arrows("led to the result") == [("n00", second)]
 
 
 @hints("edonkey", "Select n00", "Download 'ember'", "Kill n00 and search")
@@ -120,7 +139,8 @@ def _(user, first, second):
     low = [row[0] for row in cells(user.table("n00", "Clients")) if row[2] == "yes"]
     assert sorted(low) == user.colored("low ID (firewalled)") == ["n04", "n08"]
     assert "ember song 4" in user.act("download", "n01", words="ember")
-    assert user.cluster.counters_of(4).received["CallbackRequested"].messages
+    assert user.arrows("request for a callback") == [("n01", "n00"), ("n00", "n04")]
+    assert user.arrows("callback") == [("n04", "n01")]
     user.do("kill", node="n00")
     user.wait(1)
     user.act("search", first, ok=False)
@@ -419,7 +439,11 @@ def _(user, first, second):
 def _(user, first, second):
     user.wait(8)
     assert "reached all 32" in user.act("broadcast", first)
-    assert user.cluster.counters.sent["IHave"].messages
+    user.wait(1)
+    lazy = user.table(first, "Broadcast tree")[1]["nodes"]
+    announced = user.arrows("IHave")
+    assert len(announced) > 32
+    assert {target for source, target in announced if source == first} == {*lazy}
     grafts = user.cluster.counters.sent.get("Graft", Tally()).messages
     inner = max(user.looks, key=lambda name: user.looks[name].values["eager"])
     user.do("kill", node=inner)

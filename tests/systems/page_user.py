@@ -28,6 +28,17 @@ LOOKS = """(view) => {
     return JSON.stringify(Object.fromEntries(view.drawing.living));
 }"""
 
+ARROWS = """(view, name) => {
+    const { player } = view;
+    player.rest();
+    view.describe();
+    if (!view.legend.textContent.includes(name)) return [];
+    const [, color] = player.legend().find(([, , text]) => text === name);
+    return player.arrows.filter((arrow) => player.color(arrow) === color)
+        .toSorted((a, b) => a.number - b.number)
+        .map(({ source, target }) => [source, target]);
+}"""
+
 
 class PageUser(User):
     """A `User` whose forms keep what was typed, as they do for a student."""
@@ -134,6 +145,10 @@ class PageUser(User):
             "(view, node) => view.panel.sections({ node })", node
         )
         return next(x["rows"] for x in sections if x.get("title", "").startswith(title))
+
+    def arrows(self, name):
+        self.see_present()
+        return list(map(tuple, self.visitor.evaluate(ARROWS, name)))
 
     @property
     def looks(self):

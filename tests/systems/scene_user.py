@@ -76,6 +76,16 @@ class User:
     def colored(self, color):
         return sorted(name for name, one in self.looks.items() if one.color == color)
 
+    def arrows(self, name):
+        """Return the ends of the drawn call's arrows that the legend gives a name."""
+        self.session.catch_up()
+        route = self.session.call_at(None).message["route"]
+        (color,) = {row.color for row in route["legend"] if row.text == name}
+        arrows = route["arrows"]
+        if name == "led to the result":
+            return [arrow[:2] for arrow in arrows if arrow.leads]
+        return [arrow[:2] for arrow in arrows if arrow.color == color]
+
     @property
     def trails(self):
         return [trail for one in self.looks.values() for trail in one.trails]

@@ -9,6 +9,9 @@ from tests.support.sizes import thorough
 from tests.systems.hint_steps import PICKS, STEPS
 from tests.systems.scene_user import using
 
+WITH_NAMED_ARROWS = "turn", "edonkey", "plumtree", "dandelion", "ipfs"
+"""Scenes whose hints promise an arrow, which a long workload could take away."""
+
 
 def test_the_hints_of_every_scene_are_carried_out():
     # The server's scene is that of its clients.
@@ -32,7 +35,7 @@ def test_hints_can_be_carried_out(scene, picks):
         written = director(user.cluster).about()["hints"]
         for hint, beginning in zip(written, beginnings, strict=True):
             assert hint.startswith(beginning)
-        user.wait(1)
+        user.wait(60 if scene in WITH_NAMED_ARROWS else 1)
         steps(user, *picks)
 
 

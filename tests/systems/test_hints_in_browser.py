@@ -11,6 +11,21 @@ pytestmark = pytest.mark.browser
 
 QUICK = "gnutella", "virtual"
 
+TRAIL_OPACITIES = """(view) => {
+    const context = view.labels.canvas.getContext("2d"), opacities = [];
+    const color = view.drawing.trailColor("blocks fetched by CID");
+    context.stroke = (path) =>
+        path && context.strokeStyle === color && opacities.push(context.globalAlpha);
+    view.labels.paint();
+    delete context.stroke;
+    return [...new Set(opacities)];
+}"""
+
+STEP_COLORS = """({ player }, kind) => ({
+    steps: player.hops.filter((x) => x.label === kind).map((x) => player.color(x)),
+    legend: player.legend().find(([, , text]) => text === kind)[1],
+})"""
+
 
 @pytest.mark.slow
 @pytest.mark.timeout(900)  # on sockets, the 48 random walks take minutes
@@ -27,6 +42,23 @@ def test_hints_can_be_followed_in_the_page(scene, carrier, visitor, tmp_path):
     with using_page(scene, carrier, visitor, tmp_path) as user:
         user.wait(1)
         steps(user, *PICKS[0])
+
+
+def test_the_workload_fades_behind_a_call_that_sent_nothing(visitor, tmp_path):
+    with using_page("ipfs", "virtual", visitor, tmp_path) as user:
+        user.wait(4)
+        user.take_picture()
+        assert visitor.evaluate(TRAIL_OPACITIES) == [1]
+        user.act("add", "n03")
+        assert visitor.evaluate(TRAIL_OPACITIES) == [pytest.approx(0.4, abs=0.01)]
+
+
+def test_a_step_has_the_color_of_its_named_arrow(visitor, tmp_path):
+    with using_page("plumtree", "virtual", visitor, tmp_path) as user:
+        user.wait(4)
+        user.act("broadcast", "n03")
+        colors = visitor.evaluate(STEP_COLORS, "IHave")
+        assert set(colors["steps"]) == {colors["legend"]}
 
 
 @thorough

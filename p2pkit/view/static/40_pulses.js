@@ -117,13 +117,14 @@ class Pulses extends Layer {
     this.large = [];
     this.dots = [];
     this.paintMessages(context, passing.filter(([mark]) => mark.kind === "message" && mark !== chosen));
-    const isFaded = view.player.hasCall && !view.player.isOvertaken, hasHops = view.player.hops.length > 0;
-    if (isFaded && hasHops && passing.length) this.fade(context);
+    const isFaded = view.player.hasCall && !view.player.isOvertaken;
+    const { workload = [], own = [] } = Object.groupBy(flights, ({ message }) => (isFaded && message.id !== chosen?.id && view.player.isOfWorkload(message) ? "workload" : "own"));
+    for (const one of workload) this.paintLarge(context, one.message, one.share, one.lane, false);
+    if (isFaded && (passing.length || workload.length)) this.fade(context);
     view.player.paint(context, this, now); // dims what is painted so far
-    for (const one of flights) this.paintLarge(context, one.message, one.share, one.lane, flights.length <= MAX_NAMED);
+    for (const one of own) this.paintLarge(context, one.message, one.share, one.lane, own.length <= MAX_NAMED);
     if (chosen && chosen.id === undefined) this.paintLarge(context, chosen, 0.5, 0, true);
     this.paintNames(context);
-    if (isFaded && !hasHops && !chosen) this.fade(context);
   }
 
   // What is painted so far is no part of the call in the headline.

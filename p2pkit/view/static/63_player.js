@@ -17,7 +17,7 @@ const RECEDED = 0.3; // the opacity of an arrow that gives way to the route to t
 const MAX_THICK = 24; // arrows of a route up to which all are thick
 const NUMBER_SHARES = [0.72, 0.62, 0.52, 0.82, 0.42, 0.32]; // where along a hop its number may stand
 const BEND = 0.45; // how far a hop bends toward the middle of a circle
-const ASIDE_PX = 36; // how far a named arrow bends to its side
+const ASIDE_PX = 48; // how far a named arrow bends to its side
 const prefersStill = () => matchMedia("(prefers-reduced-motion: reduce)").matches;
 const KEY_AWAY = 1.16; // how far from the middle the key is, if nodes stand on a circle
 
@@ -57,6 +57,11 @@ class Player {
   get hasCall() { return Boolean(this.route || this.cost); }
 
   get isOvertaken() { return Boolean(this.since) && this.view.about.can.includes("work"); }
+
+  // Whether a demo's message in flight is like none of the call's.
+  isOfWorkload({ source, target, label }) {
+    return this.view.about.can.includes("work") && !this.hops.some((hop) => hop.source === source && hop.target === target && hop.label === label);
+  }
 
   // Other traffic would hide the picture of an operation, and is of another time than its steps.
   // But after a fault, the reader of a demo wants to see how its nodes react.
@@ -351,7 +356,7 @@ class Player {
   bend(layer, ends) {
     const [x1, y1, x2, y2, aside = 0] = ends, [x, y] = this.inward(layer, ends);
     const share = aside / (Math.hypot(x2 - x1, y2 - y1) || 1);
-    return [x + share * (y2 - y1), y - share * (x2 - x1)];
+    return [x - share * (y2 - y1), y + share * (x2 - x1)];
   }
 
   // Inward on a circle, as in stills, or neighbors would hide it.

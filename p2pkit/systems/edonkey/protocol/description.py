@@ -11,12 +11,15 @@ from p2pkit.core.description import (
     Description,
     Drawing,
     Look,
+    Narration,
     PanelTable,
     Peer,
     Scene,
     Script,
     Stage,
     Trail,
+    _ArrowNames,
+    _Sent,
     expect,
 )
 from p2pkit.core.value_text import counted
@@ -26,6 +29,9 @@ from p2pkit.systems.edonkey.protocol.server import Ed2kServer
 
 PART_BYTES = 10_240
 MAX_CELLS_PER_FILE = 16
+
+_HINTED_OWNER = 4
+"""The workload leaves out this peer, so that only a callback can get its file."""
 
 SERVER = "index server"
 HIGH = "high ID"
@@ -88,18 +94,14 @@ def _is_firewalled(node: Actor) -> bool:
     return choices.get(node.index, node.index > 0 and node.index % 4 == 0)
 
 
-def _raise_firewalls(nodes: Sequence[Actor]) -> Script:
-    yield [node.set_firewalled() for node in nodes if _is_firewalled(node)]
-
-
-def _setup(stage: Stage) -> Script:
-    peers = stage.alive[1:]
-    yield from _raise_firewalls(peers)
+def _set_up_peers(nodes: Sequence[Actor]) -> Script:
+    peers = [node for node in nodes if node.index]
+    yield [peer.set_firewalled() for peer in peers if _is_firewalled(peer)]
     yield [peer.share(_song(peer), _content(_song(peer))) for peer in peers]
 
 
 def _download(stage: Stage) -> Script:
-    peers = [peer for peer in stage.alive if peer.index]
+    peers = [peer for peer in stage.alive if peer.index not in (0, _HINTED_OWNER)]
     node = stage.pick(peers)
     owner = stage.pick(peer for peer in peers if peer.index != node.index)
     name = _song(owner)
@@ -141,6 +143,17 @@ def _look(node: Edonkey) -> Look:
     ]
     kind = LOW if node.session.endpoint.is_low else HIGH
     return Look(kind if node.session.id else "", cells=parts, trails=trails)
+
+
+def _name_callbacks(messages: Sequence[_Sent]) -> _ArrowNames:
+    """Name the request's way through the server, and the low id's connection."""
+    requests = (x for x in messages if x.kind.startswith("CallbackRequest"))
+    asked = {sent.target for sent in messages if sent.kind == "CallbackRequested"}
+    hellos = (x for x in messages if x.kind == "Hello" and x.source in asked)
+    return {
+        **{sent.number: ("request for a callback", "cyan") for sent in requests},
+        **{sent.number: ("callback", "pink") for sent in hellos},
+    }
 
 
 def _server_tables(server: Ed2kServer) -> Iterator[PanelTable]:
@@ -200,11 +213,11 @@ _PEER = Description(
     actions=(search, download, share, set_firewalled),
     scene=Scene(
         _download,
-        _setup,
+        lambda stage: _set_up_peers(stage.alive),
         latency_s=0.05,
         nodes=12,
         min_nodes=3,
-        _after_restart=_raise_firewalls,
+        _after_restart=_set_up_peers,
         options={
             "part_bytes": PART_BYTES,
             "credit_bytes": PART_BYTES,
@@ -215,6 +228,7 @@ _PEER = Description(
     tables=_tables,
     useful=of_class("SendingPart", "SearchResult"),
     colors=("SendingPart", "FoundSources", "CallbackRequested", "SlotGiven"),
+    _narration=Narration(name_arrows=_name_callbacks),
     layout="radial",
     drawing=Drawing(
         _look,

@@ -84,7 +84,7 @@ def _name_stem(messages: Sequence[_Sent]) -> _ArrowNames:
     stem = [sent.number for sent in messages if sent.kind == "Stem"]
     names: dict[int, tuple[str, Hue]] = dict.fromkeys(stem, ("stem hop", "green"))
     if stem:
-        names[stem[-1]] = "end of the stem", "blue"
+        names[stem[-1]] = "end of the stem", "pink"
     return names
 
 
