@@ -59,7 +59,8 @@ def search(node: Actor, words: str = "song") -> Script:
     """Ask the server for files with these words in their names."""
     hits = yield node.search(words)
     names = ", ".join(f"{hit.name} ({hit.sources})" for hit in hits[:5])
-    return f"{node} found {len(hits)} files; with their sources: {names or 'none'}."
+    sources = f"; with the number of sources: {names}" if hits else ""
+    return f"{node} found {counted(len(hits), 'file')}{sources}."
 
 
 def download(node: Actor, words: str = "birch") -> Script:
