@@ -121,7 +121,6 @@ class Simulation:
         self.stream_listeners: dict[Address, SimStreamNode] = {}
         self.between_batches: Callable[[], None] | None = None
         self._ports: dict[str, int] = {}
-        self._past_kinds: set[str] = set()
         self.is_running = False
         self._storms = StormGuard()
         self._cut_short_s = inf  # when a second Ctrl-C first ended a node's code
@@ -165,8 +164,6 @@ class Simulation:
             node.protocol.restore(saved)
         for listeners in self._listeners(protocol_class.carrier):
             listeners[address] = node
-        if name in self.nodes:
-            self._past_kinds.update(self.nodes[name].counters.sent)
         self.nodes[name] = node
         return node
 
@@ -229,10 +226,6 @@ class Simulation:
         else:
             node = to.node if type(to) is StreamEnd else to._node
         return self.nodes.values() if node is None else (self.nodes[node.name],)
-
-    def kinds_sent(self) -> set[str]:
-        """Return the message types that any node has sent, also before a restart."""
-        return self._past_kinds.union(*(x.counters.sent for x in self.nodes.values()))
 
     def free_address(self, host: str) -> Address:
         """Return an unused address with an ephemeral port on `host`."""

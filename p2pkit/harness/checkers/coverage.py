@@ -6,13 +6,10 @@ from typing import Any, NamedTuple
 
 from msgspec.structs import replace
 
-from p2pkit.cluster import Cluster
 from p2pkit.cluster.injection.kinds import FAULTS
 from p2pkit.cluster.injection.schedule import Step
-from p2pkit.core import Event, Protocol
-from p2pkit.core.trace import kept
+from p2pkit.core import Counters, Event, Protocol, Record
 from p2pkit.harness.faults.aims import Aim
-from p2pkit.harness.support.node_state import simulation_of
 from p2pkit.observe.calls import Operations
 
 CoverageSet = frozenset[tuple[str, str]]
@@ -115,13 +112,14 @@ def describe_limits(runs: Sequence[Exposure], nodes: int, calls: Operations) -> 
 
 
 def reached(
-    cluster: Cluster, faults: Iterable[Step], hit: Iterable[str]
+    records: Iterable[Record],
+    counters: Counters,
+    faults: Iterable[Step],
+    hit: Iterable[str],
 ) -> CoverageSet:
     """Return one run's coverage; `hit` lists the targeted faults that fired."""
-    run = cluster.run
-    sent = simulation_of(run).kinds_sent() if run.is_virtual else cluster.counters.sent
-    covered = {("events", type(record.event).__name__) for record in kept(run.trace)}
-    covered |= {("messages", name) for name in sent}
+    covered = {("events", type(record.event).__name__) for record in records}
+    covered |= {("messages", name) for name in counters.sent}
     covered |= {("faults", fault.do) for fault in faults}
     return frozenset(covered | {("aims", name) for name in hit})
 

@@ -24,6 +24,7 @@ from p2pkit.harness.checkers.counterexamples import in_time_order, listing
 from p2pkit.harness.checkers.linearize import Undecided
 from p2pkit.harness.checkers.models import Key, Model, Register, Single
 from p2pkit.harness.checkers.none_results import only_returns_none
+from p2pkit.harness.checkers.warm_up import workload_counters
 from p2pkit.harness.support.validation import require
 from p2pkit.introspection.attributed import Attributed, compared_attributes
 from p2pkit.observe.calls import Call, History, Operations, brief, shown
@@ -402,6 +403,7 @@ def budget(
     ----------
     messages, payload_bytes : float
         Maximum traffic of all nodes together, averaged over the successful calls.
+        In a trial, it counts from the end of joining and warming up.
     call_s : float
         Maximum latency of a successful call.
     """
@@ -419,7 +421,7 @@ def budget(
         evidence = {"operations": Operations.of(run.history)}
         if not calls:
             return Verdict(name, 0, 0, "No call succeeded.", evidence)
-        sent = run.counters.sent.values()
+        sent = workload_counters(run).sent.values()
         slowest = max(calls, key=lambda call: call.ended_s - call.began_s)
         costs = {
             "messages": (sum(tally.messages for tally in sent), messages),

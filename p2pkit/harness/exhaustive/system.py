@@ -327,7 +327,8 @@ class System:
         state = self._run_calmly(state, inf, _have_joined)
         if bounds.warm_up_s:
             until_s = state.nodes[0].now_s + bounds.warm_up_s
-            state = self._run_calmly(state, until_s, lambda _: False)
+            with self.beyond_bounds():
+                state = self._run_calmly(state, until_s, lambda _: False)
         return state
 
     def _after(self, state: State, node: int, stimulus: Input) -> State:

@@ -2,6 +2,7 @@
 
 from ast import literal_eval
 from collections.abc import Iterable, Iterator, Mapping
+from itertools import compress
 from math import inf
 from statistics import fmean, median
 from typing import Annotated, Any, NamedTuple, Self
@@ -127,7 +128,7 @@ class Played(NamedTuple):
     names : dict of Address to str
         The name of the node at each address.
     counters : Counters
-        The traffic of all nodes.
+        The traffic of all nodes, apart from that of the warm-up.
     flights : tuple of MessageTransit
         The messages, if the run was watched.
     overlay : Snapshot, optional
@@ -374,7 +375,7 @@ class Both(NamedTuple):
             ours, theirs = (_latencies_ms(played.history, verb) for played in self)
             yield f"{verb}: answered", len(ours), len(theirs)
             yield f"{verb}: median ms", median(ours or [inf]), median(theirs or [inf])
-            hops, theirs_hops = (_hops(played.trace, verb) for played in self)
+            hops, theirs_hops = (_hops(played, verb) for played in self)
             if hops and theirs_hops:
                 yield f"{verb}: mean hops", fmean(hops), fmean(theirs_hops)
         sent, theirs_sent = (played.counters.sent for played in self)
@@ -395,12 +396,14 @@ class Both(NamedTuple):
         return "\n".join(lines)
 
 
-def _hops(trace: Trace, verb: str) -> list[int]:
-    """Return the hops that `plots.hops` draws; if no call has a result, all hops."""
-    asking = [row["hops"] for row in paths.operations(trace, verb) if row["asked"]]
-    if not asking or None in asking:
+def _hops(played: Played, verb: str) -> list[int]:
+    """Return the workload's hops as `plots.hops` draws them; without results, all."""
+    rows = paths.operations(played.trace, verb)
+    in_workload = [row["at_s"] >= played.began_s for row in rows]
+    asking = [row["hops"] for row in compress(rows, in_workload) if row["asked"]]
+    if not asking or any(row["asked"] and row["hops"] is None for row in rows):
         return []
-    to_results = paths.result_hops(trace, verb)
+    to_results = compress(paths.result_hops(played.trace, verb), in_workload)
     return [hops for hops in to_results if hops is not None] or asking
 
 

@@ -250,6 +250,8 @@ class Shrinker:
         messages = 1 + sum(
             tally.messages for tally in self.played.counters.sent.values()
         )
+        if self.trial.warm_up_s:  # the counters omit it, but each run repeats it
+            messages = 1 + self.played.book.count()
         affordable = MESSAGE_BUDGET // (messages * (1 + len(self.played.case.steps)))
         return [
             self.played.case.luck,

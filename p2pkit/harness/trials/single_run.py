@@ -26,6 +26,7 @@ from p2pkit.faults import Link
 from p2pkit.faults.link import Constant
 from p2pkit.harness.checkers import coverage, false_passes, judging, shared_variables
 from p2pkit.harness.checkers.shared_files import FileLog
+from p2pkit.harness.checkers.warm_up import WarmUp, subtract, warm_up
 from p2pkit.harness.faults.aims import MAX_COPIES, AimInjector
 from p2pkit.harness.faults.disk import TORN_NODES
 from p2pkit.harness.faults.message_delays import DeliveryLog, LoggedLink
@@ -98,6 +99,7 @@ class Execution:
         self._added_calls: list[Step] = []
         self._injector: AimInjector | None = None
         self._files = FileLog()
+        self._warm_up = WarmUp(Counters())
         self._window: Any = None
         self._recording: Recording | None = None
         self._overlay: Snapshot | None = None
@@ -129,8 +131,7 @@ class Execution:
                 cluster.start()
                 with cluster:
                     has_started = True
-                    if self.trial.warm_up_s:
-                        cluster.advance(self.trial.warm_up_s)
+                    self._warm_up = warm_up(cluster, self.trial.warm_up_s)
                     played = self._play(shared_before, probe)
             except (Storm, watchdog.Stuck) as error:
                 runaway = self._runaway_verdict(error)
@@ -405,6 +406,8 @@ class Execution:
         hits = injector.hits_among(record.struck) if injector and aims else ()
         hit_aims = compress(coverage.aim_names(aims), hits)
         flights = () if self._window is None else self._window.flights
+        counters = subtract(cluster.counters, self._warm_up.counters)
+        records = self._warm_up.other_records(cluster.trace)
         return Played(
             case=structs.replace(self.case, steps=record.steps),
             history=record.history,
@@ -412,11 +415,11 @@ class Execution:
             verdicts=(),
             book=self.book,
             names={node.address: node.name for node in cluster.run.records},
-            counters=cluster.counters,
+            counters=counters,
             flights=relative_to(record.began_s, flights),
             overlay=self._overlay,
             began_s=record.began_s,
-            reached=coverage.reached(cluster, record.struck, hit_aims),
+            reached=coverage.reached(records, counters, record.struck, hit_aims),
         )
 
     # Probe.
