@@ -98,6 +98,7 @@ def setup_libtorrent() -> None:
     """
     from p2pkit.classroom.lectures import torrent_client
 
+    say("Setting up libtorrent. This takes a while if a Python must be downloaded.")
     torrent_client.set_up_libtorrent()
     say(f"libtorrent is ready, in {torrent_client.libtorrent_python()}")
 

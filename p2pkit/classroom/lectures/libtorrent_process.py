@@ -1,7 +1,3 @@
-# /// script
-# requires-python = ">=3.11,<3.14"  # libtorrent has no build for a later one
-# dependencies = ["libtorrent>=2.0.11,<2.2"]
-# ///
 """Runs libtorrent for `TorrentClient` in another Python, so it imports no p2pkit.
 
 A request is a line with the literal ``(number, operation, arguments)``. Its reply is
@@ -24,11 +20,11 @@ LOOPBACK_SETTINGS = {
     # Disable its Sybil limits: here all nodes run on one machine.
     "dht_restrict_routing_ips": False,
     "dht_restrict_search_ips": False,
+    # By default it bans an address that sends 50 datagrams in 10 s, replies included.
+    "dht_block_ratelimit": 1_000_000,
+    # And it ignores queries while it has sent over 8 kB/s, its own queries included.
+    "dht_upload_rate_limit": 100_000_000,
 }
-
-# Its limit of 5 datagrams a second is per IP address, and on Windows and macOS a whole
-# cluster has the client's own address. There the limit allows for 32 nodes.
-SHARED_HOST_SETTINGS = {"dht_block_ratelimit": 32 * 5}
 
 PARENT_CHECK_MS = 500
 NO_ANSWER = 'no node answers there. Is the cluster running, without network="private"?'
@@ -42,8 +38,6 @@ class DhtSession:
         kinds = libtorrent.alert.category_t
         mask = int(kinds.dht_notification | kinds.dht_operation_notification)
         settings = {"dht_bootstrap_nodes": bootstrap, "alert_mask": mask}
-        if bootstrap.startswith("127.0.0.1:"):
-            settings |= SHARED_HOST_SETTINGS
         self.session = libtorrent.session({**LOOPBACK_SETTINGS, **settings})
         self.lock = threading.Lock()
         self.number = 0  # joining is request 0

@@ -25,6 +25,13 @@ TIMEOUT_S = 20.0
 
 SCRIPT = Path(__file__).with_name("libtorrent_process.py")
 PYTHON_VARIABLE = "P2PKIT_LIBTORRENT_PYTHON"
+PYTHON_VERSIONS = ">=3.11,<3.14"
+REQUIREMENT = "libtorrent>=2.0.11,<2.2"
+
+OTHER_PYTHON = (
+    f"set {PYTHON_VARIABLE} to a Python that has libtorrent, such as Debian's with "
+    "python3-libtorrent, or Homebrew's with libtorrent-rasterbar."
+)
 
 
 def _own_python() -> Path:
@@ -44,21 +51,48 @@ def _why_no_libtorrent(python: str | Path) -> str:
     return lines[-1] if lines else f"exit status {run.returncode}"
 
 
+def _wheel_advice() -> str:
+    """Say what to do about a wheel that is installed, and does not load."""
+    if sys.platform == "win32":  # the wheel needs MSVCP140.dll, and does not bring it
+        return "It needs Microsoft's Visual C++ Redistributable: install that."
+    return f"Its wheel does not work on this machine: {OTHER_PYTHON}"
+
+
 def set_up_libtorrent() -> None:
-    """Create the environment that the header of `SCRIPT` declares; this downloads."""
+    """Install libtorrent into an environment of its own, unless another is chosen."""
+    if os.environ.get(PYTHON_VARIABLE):
+        return
     uv = load("uv", "clients").find_uv_bin()
-    environment = _own_python().parents[1]
-    if environment.exists() and _why_no_libtorrent(_own_python()):
-        shutil.rmtree(environment)  # uv refuses one whose Python was uninstalled
-    command = [uv, "sync", "--script", str(SCRIPT), "--active", "--no-build"]
-    variables = os.environ | {"VIRTUAL_ENV": str(environment)}
-    variables.pop("UV_PYTHON", None)  # it would override the script's own range
-    if subprocess.run(command, env=variables, check=False).returncode:
+    python = _own_python()
+    environment = python.parents[1]
+    if _why_no_libtorrent(python):
+        if environment.exists():
+            shutil.rmtree(environment)  # uv refuses one whose Python was uninstalled
+        # Without --quiet, uv advises the user to activate this environment.
+        create = [uv, "venv", "--quiet", "--no-project", "--python", PYTHON_VERSIONS]
+        if subprocess.run([*create, environment], check=False).returncode:
+            reason = (
+                "uv could not create an environment with Python 3.11 to 3.13, for the "
+                "reason above. libtorrent has no build for a later one. If uv can "
+                "neither find nor download such a Python, install 3.13 beside yours, "
+                f"put it on the PATH, and run this again. Or {OTHER_PYTHON}"
+            )
+            raise LabError(reason)
+
+    install = [uv, "pip", "install", "--python", python, "--no-build", REQUIREMENT]
+    if subprocess.run(install, check=False).returncode:
         reason = (
-            "uv could not install libtorrent, for the reason above. It needs the "
-            "network, and Python 3.11 to 3.13 on the PATH if it cannot download one. "
-            f"Or set {PYTHON_VARIABLE} to a Python that has libtorrent."
+            "uv could not install libtorrent, for the reason above. If there is no "
+            f"wheel for this machine, {OTHER_PYTHON} Otherwise check the network. uv "
+            "does not read pip's settings, so if your packages come from a mirror, set "
+            "UV_DEFAULT_INDEX to its URL and run this again, or let pip finish with: "
+            f'{python_command()} -m pip --python "{python}" install '
+            f'--only-binary :all: "{REQUIREMENT}"'
         )
+        raise LabError(reason)
+
+    if why := _why_no_libtorrent(python):
+        reason = f"libtorrent does not load in {python} ({why}). {_wheel_advice()}"
         raise LabError(reason)
 
 
@@ -73,6 +107,8 @@ def libtorrent_python() -> str:
         reason = f"libtorrent is not installed. {advice}"
         raise LabError(reason)
     if why := _why_no_libtorrent(python):
+        if not chosen and why.startswith("ImportError"):  # so it is installed
+            advice = _wheel_advice()
         reason = f"libtorrent does not load in {python} ({why}). {advice}"
         raise LabError(reason)
     return python

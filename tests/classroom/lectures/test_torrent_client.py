@@ -1,8 +1,11 @@
+import os
+import shlex
 import signal
 import socket
 import subprocess
 import sys
 import threading
+import zipfile
 from pathlib import Path
 
 import psutil
@@ -72,22 +75,107 @@ def test_unusable_python_is_named_with_the_reason(monkeypatch, python, why):
         TorrentClient(("127.0.0.1", 6881))
 
 
-def test_setup_discards_a_broken_environment_and_says_what_it_needs(
-    monkeypatch, empty_home
-):
-    broken = empty_home / ".p2pkit/libtorrent/bin/python"
-    broken.parent.mkdir(parents=True)
-    broken.symlink_to(empty_home / "uninstalled")
+@pytest.fixture
+def offline(monkeypatch, empty_home):
+    """A home in which uv has no index and no cache, and may download no Python."""
+    for name in [name for name in os.environ if name.startswith(("UV_", "PIP_"))]:
+        monkeypatch.delenv(name)
     monkeypatch.setenv("UV_OFFLINE", "1")
     monkeypatch.setenv("UV_PYTHON_DOWNLOADS", "never")
     monkeypatch.setenv("UV_CACHE_DIR", str(empty_home / "cache"))
     monkeypatch.setenv("UV_NO_CONFIG", "1")
+    return empty_home
 
-    with pytest.raises(LabError, match="uv could not install libtorrent"):
+
+@pytest.fixture
+def older_python(monkeypatch):
+    """Put a Python of libtorrent's range on the PATH; list it before `offline`."""
+    python = require_libtorrent()
+    monkeypatch.setenv("PATH", str(Path(python).parent), prepend=os.pathsep)
+    return python
+
+
+def write_wheel(folder, code):
+    info = "libtorrent-2.1.1.dist-info"
+    metadata = "Metadata-Version: 2.1\nName: libtorrent\nVersion: 2.1.1\n"
+    with zipfile.ZipFile(folder / "libtorrent-2.1.1-py3-none-any.whl", "w") as wheel:
+        wheel.writestr("libtorrent/__init__.py", code)
+        wheel.writestr(f"{info}/METADATA", metadata)
+        wheel.writestr(f"{info}/WHEEL", "Wheel-Version: 1.0\nRoot-Is-Purelib: true\n")
+        wheel.writestr(f"{info}/RECORD", "")
+
+
+def test_setup_discards_a_broken_environment_and_names_the_missing_python(
+    monkeypatch, offline, capfd
+):
+    broken = offline / ".p2pkit/libtorrent/bin/python"
+    broken.parent.mkdir(parents=True)
+    broken.symlink_to(offline / "uninstalled")
+    monkeypatch.setenv("UV_MANAGED_PYTHON", "1")  # hides the machine's own
+    monkeypatch.setenv("UV_PYTHON_INSTALL_DIR", str(offline / "pythons"))
+
+    with pytest.raises(LabError, match=r"install 3\.13 beside yours"):
         torrent_client.set_up_libtorrent()
     with pytest.raises(LabError, match="setup-libtorrent"):
         torrent_client.libtorrent_python()
+    assert "No interpreter found" in capfd.readouterr().err
     assert broken.resolve().name != "uninstalled"
+
+
+@on_linux
+@pytest.mark.slow
+def test_setup_names_a_command_that_uses_the_settings_of_pip(
+    monkeypatch, older_python, offline
+):
+    pytest.importorskip("pip")
+    write_wheel(offline, "")
+    settings = offline / "pip.conf"
+    settings.write_text(f"[global]\nno-index = true\nfind-links = {offline}\n")
+    monkeypatch.setenv("PIP_CONFIG_FILE", str(settings))
+
+    with pytest.raises(LabError, match="UV_DEFAULT_INDEX") as raised:
+        torrent_client.set_up_libtorrent()
+    subprocess.run(
+        shlex.split(str(raised.value).partition("finish with: ")[2]), check=True
+    )
+
+    assert Path(torrent_client.libtorrent_python()).is_relative_to(offline)
+    torrent_client.set_up_libtorrent()  # it keeps what works, and needs no index
+
+
+@on_linux
+def test_wheel_that_does_not_load_is_not_sent_back_to_setup(
+    monkeypatch, older_python, offline
+):
+    write_wheel(offline, "raise ImportError('no libssl')")
+    monkeypatch.setenv("UV_FIND_LINKS", str(offline))
+
+    for attempt in torrent_client.set_up_libtorrent, torrent_client.libtorrent_python:
+        with pytest.raises(LabError, match=r"no libssl.*set P2PKIT_LIB") as raised:
+            attempt()
+        assert "setup-libtorrent" not in str(raised.value)
+
+    monkeypatch.setenv("P2PKIT_LIBTORRENT_PYTHON", older_python)
+    torrent_client.set_up_libtorrent()
+    assert torrent_client.libtorrent_python() == older_python
+
+
+@pytest.mark.slow
+def test_client_neither_bans_nor_ignores_a_small_cluster():
+    require_libtorrent()
+    values = [b"item %d" % number * 60 for number in range(100)]
+    with (
+        Cluster(Kademlia, 4, processes=1, seed=1, progress="none") as cluster,
+        TorrentClient(cluster.wait_ready().addresses[0]) as client,
+    ):
+        for value in values:
+            assert client.get(client.put(value)) == value
+
+        with socket.socket(type=socket.SOCK_DGRAM) as asking:
+            asking.settimeout(20)
+            ping = b"d1:ad2:id20:" + b"x" * 20 + b"e1:q4:ping1:t2:aa1:y1:qe"
+            asking.sendto(ping, client.address)
+            assert b"1:y1:r" in asking.recv(1500)
 
 
 def test_client_exchanges_values_with_a_cluster(cluster, client):
