@@ -447,3 +447,26 @@ def test_a_refusal_names_its_cause_and_no_option_that_loses_edges(read, text, ca
 )
 def test_reads_edges_below_a_count_or_with_further_columns(read, text, options):
     assert edges(read(text, **options)) == edges([(1, 4), (5, 1), (2, 3), (4, 7)])
+
+
+CHANNELS = [(0, 1), (2, 1), (3, 0), (4, 2), (4, 3), (5, 0), (5, 2), (1, 3)]
+TITLES = "id,edge1_id,edge2_id,node1_id,node2_id,capacity"
+
+
+@pytest.mark.parametrize(
+    ("header", "listed", "columns"),
+    [
+        (TITLES, ", ".join(map(repr, TITLES.split(","))), ("node1_id", "node2_id")),
+        ("", "3 (such as '0'), 4 (such as '1'), 5 (such as '150000')", (3, 4)),
+    ],
+)
+def test_offers_of_readings_list_the_columns(read, header, listed, columns):
+    rows = [
+        f"{n},{2 * n},{2 * n + 1},{a},{b},{(n + 3) * 50000}"
+        for n, (a, b) in enumerate(CHANNELS)
+    ]
+    text = "\n".join([header, *rows])
+
+    with pytest.raises(P2PError, match=rf"pass columns=.*{re.escape(listed)}$"):
+        read(text)
+    assert edges(read(text, columns=columns)) == edges(CHANNELS)
