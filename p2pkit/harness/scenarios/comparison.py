@@ -37,8 +37,12 @@ def seen_in(source: OneNode | Run, finding: Finding) -> Finding:
     """Attach to a failed finding what has happened so far in its run."""
     if finding.holds or isinstance(finding, Witnessed):
         return finding
-    seed = source.scenario.seed if isinstance(source, Run) else None
-    return Witnessed(**asdict(finding), events=source.last_events(), seed=seed)
+    events = source.last_events()
+    seed = None
+    if isinstance(source, Run):
+        seed = source.scenario.seed
+        source._quoted.append(events)
+    return Witnessed(**asdict(finding), events=events, seed=seed)
 
 
 class Text(str):
