@@ -16,13 +16,14 @@ from p2pkit import Cluster
 from p2pkit.classroom.lab_files import Course
 from p2pkit.classroom.lab_files.release import export, run_in_process
 from p2pkit.classroom.lab_files.verify import points_of, valid_cases
-from p2pkit.classroom.labs import find
+from p2pkit.classroom.labs import LabSession, find
 from p2pkit.classroom.labs.lab13_project.testbed import parse
 from p2pkit.classroom.lectures.torrent_client import TorrentClient
 from p2pkit.core import Id, format_address
 from p2pkit.core.libraries import bdecode, bencode
 from p2pkit.harness import LocalSubject
 from p2pkit.protocols import Kademlia
+from tests.classroom.labs.test_true_reports import names_with
 from tests.support.libtorrent_client import require_libtorrent
 
 pytestmark = pytest.mark.slow
@@ -238,3 +239,48 @@ def test_view_gives_the_students_node_its_own_state(notebook: dict[str, Any]) ->
     looks = {name: look for frame in frames for name, look in frame.looks.items()}
 
     assert looks["n00"].color == "found enough"
+
+
+def verdict_after_edit(check_id: str, old: str, new: str) -> Any:
+    lab = find(SLUG)
+    subject = LocalSubject(names_with(SLUG, ("node", old, new)))
+    return lab[check_id].examine(subject, lab.case(check_id, "generic"))
+
+
+@pytest.mark.parametrize(
+    ("new", "claim", "fault"),
+    [
+        ("[:7]", "`find_node` gives the eight closest nodes", "gave 7 results"),
+        ("[: 45 if self.waiting else K]", "a lookup queries at most 40", "queried "),
+    ],
+)
+def test_a_wrong_lookup_is_shown_with_the_rule_that_it_breaks_and_its_queries(
+    new: str, claim: str, fault: str
+) -> None:
+    verdict = verdict_after_edit("5.1", "self.key))[:K]", f"self.key)){new}")
+
+    finding = verdict.findings[0]
+    assert not finding.holds
+    assert finding.claim.startswith(claim)
+    assert fault in finding.measured
+    (key,) = re.findall("[0-9a-f]{40}", finding.measured)
+    assert {*re.findall(r"target=(\d+)", "".join(verdict.events))} == {
+        str(int(key, 16))
+    }
+
+
+def test_the_log_of_an_attack_shows_its_datagrams() -> None:
+    verdict = verdict_after_edit("8.1", "= 60, 50", "= 600, 50")
+
+    assert verdict.share < 1
+    assert "FindNode(" in "".join(verdict.events)
+
+
+def test_replays_the_run_whose_log_ends_at_an_early_failure() -> None:
+    names = names_with(
+        SLUG, ("node", "MAX_TORRENTS = 60, 50,", "MAX_TORRENTS = 60, 1,")
+    )
+    lab = LabSession(find(SLUG), names)
+
+    # The first of four runs is the forger's, and the last has a longer minute.
+    assert lab.replay("6.1")._source.scenario.config.minute_s == 1.0

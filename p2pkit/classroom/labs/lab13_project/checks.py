@@ -7,6 +7,8 @@ from functools import partial, wraps
 from itertools import count, product
 from typing import Any
 
+from msgspec.structs import replace
+
 from p2pkit.classroom.labs._advice import builds_on
 from p2pkit.classroom.labs._runs import also_visible, verdict_on
 from p2pkit.classroom.labs.check import Case, Judge, check, essential, together
@@ -66,7 +68,7 @@ def _also_simulated(what: str, **given: Any) -> Callable[[Judge], Judge]:
 
 
 def _rule(
-    claim: str, test: Callable[..., object], *args: Any, expected: str = ""
+    bed: Testbed, claim: str, test: Callable[..., Any], *args: Any, expected: str = ""
 ) -> Finding:
     """Judge a test of the node, which returns or raises what is wrong."""
     try:
@@ -75,13 +77,13 @@ def _rule(
         problem = error
     except RequestTimeout as error:
         problem = str(error).rpartition(": ")[0]  # without the advice for `conform`
-    return ask(claim, not problem, expected, problem or "")
+    return seen_in(bed.run, ask(claim, not problem, expected, problem or ""))
 
 
 def _conform(bed: Testbed, *words: str) -> list[Finding]:
     """For each phrase, apply the first `conform` rule whose claim contains it."""
     rules = (next(rule for rule in KRPC if word in rule.claim) for word in words)
-    return [seen_in(bed.run, _rule(x.claim, x.ask, bed.client())) for x in rules]
+    return [_rule(bed, rule.claim, rule.ask, bed.client()) for rule in rules]
 
 
 def _differs(what: str, addresses: list[str] | None, nodes: Iterable[Any]) -> str:
@@ -108,7 +110,7 @@ def _most(claim: str, good: int, total: int, share: float, rule: str = "") -> Fi
 def _check_faults(claim: str, faults: list[str], total: int, share: float) -> Finding:
     """Require that a share of some lookups is right; show the first that is not."""
     good = total - len(faults)
-    measured = "; ".join([f"{good} of {total}", *faults[:1]])
+    measured = "; ".join([f"{good} of {total} lookups are right", *faults[:1]])
     return ask(claim, good >= share * total, f"{share:.0%} of {total}", measured)
 
 
@@ -203,7 +205,7 @@ def keeps_buckets(subject: Subject, case: Case) -> Verdict:
     bed.command("ping", bed.puppet())
     kept = _introduce(bed)
     claim = "`table` gives the first eight nodes that responded in each bucket, once"
-    finding = _rule(claim, _differs, "`table`", bed.command("table"), kept)
+    finding = _rule(bed, claim, _differs, "`table`", bed.command("table"), kept)
     return verdict_on(bed.run, [finding])
 
 
@@ -214,7 +216,7 @@ def answers_find_node(subject: Subject, case: Case) -> Verdict:
     own = bed.node.me.id
     closest = partial(_misnamed, bed, b"find_node", kept)
     keys = bed.key(), bed.key(), own ^ 1 << 159, own ^ 1 << 156
-    findings = [_rule("the response has the eight closest nodes", closest, *keys)]
+    findings = [_rule(bed, "the response has the eight closest nodes", closest, *keys)]
     ping = krpc.write(Ping(b"aa", near := own ^ 1 << 100, False))
     new = bed.puppet(
         lambda puppet, query: (puppet.respond(query), puppet.send(ping)), near
@@ -222,13 +224,13 @@ def answers_find_node(subject: Subject, case: Case) -> Verdict:
     new.send(ping)
     bed.wait(5.0)
     kept.append(new.ctx)
-    good = _rule("a node that sent a query becomes good", closest, own)
+    good = _rule(bed, "a node that sent a query becomes good", closest, own)
     findings.append(builds_on(findings[0].holds, "its responses are wrong", good))
     claim = "pings with a node that pings back come to an end"
     heard = len(new.inbox)
     findings.append(ask(claim, heard <= 20, "at most 20 datagrams in 5 s", heard))
     claim = "a peer that never responds is not returned as a contact"
-    findings.append(_rule(claim, _names_silent_peer, bed))
+    findings.append(_rule(bed, claim, _names_silent_peer, bed))
     findings += _conform(bed, "missing argument")
     return verdict_on(bed.run, essential(findings, 0))
 
@@ -241,7 +243,8 @@ def looks_up(subject: Subject, case: Case) -> Verdict:
     bed = Testbed(subject, case, is_joined=True)
     me = bed.node.me
     keys = [bed.key() for _ in range(20)]
-    faults = []
+    faults = []  # each with the claim that it breaks, and its key
+    right = "`find_node` gives the eight closest nodes"
     near = {*map(where, bed.closest(me.id))} & {*(bed.command("table") or ())}
     results = bed.commands(f"find_node {key:040x}" for key in keys)
     sent = bed.sent()
@@ -251,18 +254,21 @@ def looks_up(subject: Subject, case: Case) -> Verdict:
         closest = bed.closest(key)
         unasked = [where(peer) for peer in closest if peer.name not in asked]
         if fault := _differs(what, result, closest):
-            faults.append(fault)
+            faults.append((right, fault, key))
         elif unasked:
-            faults.append(f"{what} did not query {unasked}")
+            fault = f"{what} did not query {unasked}"
+            faults.append(("a lookup queries each node of its result", fault, key))
         elif len(asked) > 40:
-            faults.append(f"{what} queried {len(asked)} nodes")
+            fault = f"{what} queried {len(asked)} nodes"
+            faults.append(("a lookup queries at most 40 nodes", fault, key))
+    claim, _, wrong_key = faults[0] if faults else (right, "", 0)
+    lookups = _check_faults(claim, [x for _, x, _ in faults], len(keys), 0.9)
     end = where(bed.trail(key := me.id ^ 1 << 120)[-1])
     walked = bed.command(f"find_node {key:040x}") or []
     gave = f"`find_node {key:040x}` gave {abridged(walked)}"
     own = where(bed.node)
-    claim = "`find_node` queries and gives the eight closest, asking at most 40 nodes"
     findings = [
-        _check_faults(claim, faults, len(keys), 0.9),
+        lookups,
         ask("a lookup reaches a node five hops away", end in walked, end, gave),
         _most("`join` finds the closest neighbors", len(near), K, 0.75),
         ask("it leaves itself out", own not in walked, f"not {own}", gave),
@@ -273,7 +279,8 @@ def looks_up(subject: Subject, case: Case) -> Verdict:
             [[], [], []],
         ),
     ]
-    return verdict_on(bed.run, essential(findings, 0, 1))
+    verdict = verdict_on(bed.run, essential(findings, 0, 1))
+    return verdict if lookups.holds else replace(verdict, events=bed.log_of(wrong_key))
 
 
 @stage("6.1", "The node stores peers with valid tokens", points=8, size=12,
@@ -336,17 +343,16 @@ def checks_tokens(subject: Subject, case: Case) -> Verdict:
     claim = "without peers, `get_peers` names the closest nodes"
     expired = "a token of 10.5 minutes is refused"
     error = "error 203"
+    rule = partial(_rule, bed)
     far = bed.node.me.id ^ 1 << 159
     findings = [
-        _rule(
-            "a token from another copy of the node is refused", forge, expected=error
-        ),
-        _rule(claim, _misnamed, bed, b"get_peers", _introduce(bed), bed.key(), far),
+        rule("a token from another copy of the node is refused", forge, expected=error),
+        rule(claim, _misnamed, bed, b"get_peers", _introduce(bed), bed.key(), far),
         *_conform(bed, "with a valid token", "implied", "error 203"),
-        _rule("another IP address cannot use a token", stores, bed.client()),
-        _rule("each host and port is stored once", keeps_all),
-        _rule("a token of 4.5 minutes is accepted", use, 9, KrpcPeer.reply),
-        _rule(expired, use, 21, KrpcPeer.refusal, 203, expected=error),
+        rule("another IP address cannot use a token", stores, bed.client()),
+        rule("each host and port is stored once", keeps_all),
+        rule("a token of 4.5 minutes is accepted", use, 9, KrpcPeer.reply),
+        rule(expired, use, 21, KrpcPeer.refusal, 203, expected=error),
     ]
     return verdict_on(bed.run, essential(findings, 0, 1, 2, 5))
 
@@ -421,7 +427,7 @@ def evicts(subject: Subject, case: Case) -> Verdict:
         dead = sorted(named & {*map(where, crashed)})
         return dead and f"it names {abridged(dead)}"
 
-    forgets = _rule("50 minutes later, it names no crashed node", only_live)
+    forgets = _rule(bed, "50 minutes later, it names no crashed node", only_live)
     least = max(K // 2, len(crashed) - 1)
     claim = "50 minutes later, it still names live nodes"
     live = in_turn(forgets, ask(claim, len(named) >= least, least, len(named)))
@@ -537,7 +543,8 @@ ATTACKS: dict[str, Callable[[Testbed], object]] = {
 @hardening("8.1", "The node withstands hostile packets", points=12, size=30)
 def withstands_attacks(subject: Subject, case: Case) -> Verdict:
     def judge(claim: str) -> Finding:
-        return _rule(claim, ATTACKS[claim], Testbed(subject, case, is_joined=True))
+        bed = Testbed(subject, case, is_joined=True)
+        return _rule(bed, claim, ATTACKS[claim], bed)
 
     findings = tuple(apart(x, partial(judge, x)) for x in ATTACKS)
     return Verdict(findings, case.seed, can_trace=False)

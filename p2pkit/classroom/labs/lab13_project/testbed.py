@@ -17,7 +17,8 @@ from p2pkit.harness import Fate, Run, Scenario, Subject, require_whole, seed_of
 from p2pkit.harness.conformance.kademlia import KrpcPeer
 from p2pkit.harness.conformance.udp_client import TIMEOUT_S, Line
 from p2pkit.harness.scenarios.comparison import Text, abridged, name_call
-from p2pkit.harness.scenarios.message_journal import Entry, Journal
+from p2pkit.harness.scenarios.message_journal import Entry, Journal, gap_line
+from p2pkit.harness.scenarios.runner import LAST_EVENTS
 from p2pkit.harness.scenarios.student_errors import StudentError
 from p2pkit.protocols.kademlia import Kademlia, krpc
 from p2pkit.protocols.kademlia.messages import Query, Reply, Unanswerable
@@ -244,6 +245,13 @@ class Testbed:
         return [
             entry for entry in self.journal.of("sent") if entry.node == self.node.name
         ]
+
+    def log_of(self, key: int) -> tuple[str, ...]:
+        """Return the node's last queries about a key; other lookups overlap them."""
+        queries = [entry for entry in self.sent() if key_of(entry.message) == key]
+        cut = len(queries) - LAST_EVENTS
+        lines = self.run._lines(queries[-LAST_EVENTS:], [])
+        return (gap_line(cut), *lines) if cut > 0 else tuple(lines)
 
     def _record(self, record: Any) -> None:
         if isinstance(record.event, Output) and (words := record.event.line.split()):
