@@ -211,3 +211,18 @@ def test_an_inversion_is_shown_with_its_writes_and_the_log_of_its_first_read() -
     times_s = re.findall(r"T=([\d.]+)", "".join(report.verdict.events))
     assert float(times_s[0]) == first_read[0]
     assert float(times_s[-1]) <= second_read[1]
+
+
+def test_shows_the_wrong_answer_of_a_property_that_keeps_state() -> None:
+    right = solved()
+    calls = []
+
+    def store_ok(history: list[Any]) -> bool | None:
+        calls.append(history)
+        return right.call("store_ok", history) if len(calls) > 1 else None
+
+    subject = LocalSubject({"store_ok": store_ok})
+    (finding,) = LAB["1.1"].examine(subject, LAB.case("1.1", "generic")).findings
+
+    assert not finding.holds
+    assert finding.measured.startswith("store_ok returned None for this history:")

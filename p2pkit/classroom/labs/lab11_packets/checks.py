@@ -19,15 +19,7 @@ from p2pkit.classroom.labs.lab11_packets.traffic import at_server, attack, captu
 from p2pkit.classroom.labs.lab11_packets.wire import AGENTS, TXIDS, Peers, Query, Retry
 from p2pkit.core import Address, LabError, P2PError, Settings, Targets
 from p2pkit.core.driver import seeded
-from p2pkit.harness import (
-    Finding,
-    OneNode,
-    Run,
-    Subject,
-    Verdict,
-    ask,
-    play_whole,
-)
+from p2pkit.harness import Finding, OneNode, Run, Subject, Verdict, ask, play_whole
 from p2pkit.harness.scenarios.comparison import (
     Text,
     abridged,

@@ -1,7 +1,6 @@
 """The checks of lab 12: properties, plans, the repair, and questions."""
 
 from collections.abc import Collection, Iterator, Mapping
-from functools import partial
 from itertools import chain, pairwise, product
 from math import inf
 from types import SimpleNamespace
@@ -189,36 +188,39 @@ def _answer(subject: Subject, family: str, example: Any) -> Any:
         raise
 
 
-def _misjudges(subject: Subject, family: str, example: Any, truth: bool) -> bool:
-    try:
-        return _answer(subject, family, example) is not truth
-    except StudentError:
-        return True
-
-
-def _shows_mistake(subject: Subject, truth: bool, history: list[Call]) -> bool:
-    """Return whether a part of a history is misjudged, and has each read's write."""
-    read = {x.result for x in history if x.verb == "read" and x.outcome == "ok"}
-    written = {call.args[0] for call in history if call.args}
-    is_like_whole = read <= {0, *written} and _has_no_stale_read(history) is truth
-    return (
-        bool(read) and is_like_whole and _misjudges(subject, "store", (history,), truth)
-    )
+def _can_replace(truth: bool, part: list[Call]) -> bool:
+    """Return whether a part of a history has its truth, and each read's write."""
+    read = {x.result for x in part if x.verb == "read" and x.outcome == "ok"}
+    written = {call.args[0] for call in part if call.args}
+    return bool(read) and read <= {0, *written} and _has_no_stale_read(part) is truth
 
 
 def _property(subject: Subject, case: Case) -> Verdict:
     family = case["family"]
     long_examples = _long_histories() if family == "store" else _long_logs()
     claim = "it is True if the promise is kept, and False if it is broken"
+    mistakes: list[str | StudentError] = []  # another call might give another answer
+
+    def misjudges(example: Any, truth: bool) -> bool:
+        try:
+            if (answer := _answer(subject, family, example)) is truth:
+                return False
+            mistakes.append(f"returned {abridged(answer)} for {_listed(example)}")
+        except StudentError as error:
+            mistakes.append(error)
+        return True
+
     # The first mistake is shown, and a short example is easier to read.
     for example, truth in chain(_random_examples(family, case.seed), long_examples):
-        if _misjudges(subject, family, example, truth):
-            if family == "store":
-                example = (fewest(example[0], partial(_shows_mistake, subject, truth)),)
-            answer = abridged(_answer(subject, family, example))
-            measured = f"{family}_ok returned {answer} for {_listed(example)}"
-            return Verdict((ask(claim, False, truth, measured),), case.seed)
-    return Verdict((Finding(claim, 1.0),), case.seed)
+        if misjudges(example, truth):
+            break
+    else:
+        return Verdict((Finding(claim, 1.0),), case.seed)
+    if family == "store":
+        fewest(example[0], lambda x: _can_replace(truth, x) and misjudges((x,), truth))
+    if isinstance(shortest := mistakes[-1], StudentError):
+        raise shortest
+    return Verdict((ask(claim, False, truth, f"{family}_ok {shortest}"),), case.seed)
 
 
 def _plan_scenarios(subject: Subject, case: Case) -> list[Scenario]:
@@ -248,9 +250,8 @@ def _bugs(subject: Subject, case: Case) -> Verdict:
                 if is_kept:
                     what = f"{name} kept the promise in plan {number}, but {family}_ok"
                     what += f" returned {answer!r} for {_listed(observation)}"
-                    return Verdict(
-                        (ask("no false alarm", False, True, what),), case.seed
-                    )
+                    alarm = ask("no false alarm", False, True, what)
+                    return Verdict((alarm,), case.seed)
                 missed = ""
                 break
             if not is_kept:
