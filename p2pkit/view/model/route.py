@@ -163,7 +163,7 @@ def route_of(
     note = ""
     if len(arrows) < len(links):
         note = f"{len(arrows):,} of the route's {len(links):,} arrows are drawn"
-    marked = _named_arrows(summary, description or Description())
+    marked = _named_arrows(summary, description)
     arrows = _with_named(arrows, marked)
     legend = [*_legend(summary), *_named_legend(arrows)]
     colors = {arrow.number: arrow.color for arrow in marked[:MAX_LINES]}
@@ -173,9 +173,9 @@ def route_of(
     return Route(arrows, fills, list(ends), named, legend, note, outsider, colors)
 
 
-def _named_arrows(summary: CallSummary, description: Description) -> list[Arrow]:
+def _named_arrows(summary: CallSummary, description: Description | None) -> list[Arrow]:
     """Return an arrow for each message that the protocol names, on the route or not."""
-    narration = description._narration
+    narration = description._narration if description else None
     if summary.is_attack or not (narration and narration.name_arrows):
         return []
     arrows = []

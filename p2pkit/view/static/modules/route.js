@@ -9,7 +9,10 @@ const NODE_MARKS = ["dot", "ring"]; // of the legend's rows that give a color to
 
 export class Route {
   // With a `step`, it is the route while the call is under way, which has no result yet.
-  constructor({ arrows, fills, ends, named, legend, note, outsider, fill_legend, spare_colors, step_colors }, step = null) {
+  constructor(
+    { arrows, fills, ends, named, legend, note, outsider, fill_legend, spare_colors, step_colors },
+    step = null,
+  ) {
     Object.assign(this, { ends, named, legend, note, outsider, fill_legend, spare_colors });
     this.caller = named[0];
     this.stepColors = step_colors;
