@@ -39,6 +39,7 @@ class Raised(msgspec.Struct, array_like=True, frozen=True):
     kind: Name  # the name of a p2pkit exception class
     text: Text
     lines: Text = ""  # the student's traceback lines, most recent last
+    classes: tuple[Name, ...] = ()  # as `StudentError.raised`
 
 
 class Answer(msgspec.Struct, array_like=True, frozen=True):

@@ -148,9 +148,13 @@ def student_error(error: BaseException, where: str) -> StudentError:
         MODULE_HINTS.get(error.name or "") if isinstance(error, NameError) else None
     )
     more = f"; {instead}" if instead and "." in where else ""
-    if where.endswith((".<lambda>", ".a timer")):  # `lines` name the student's method
-        where = where.rpartition(".")[0]
-    return StudentError(f"{where} raised {named(error)}{more}", lines)
+    owner, _, method = where.partition(".")
+    is_own_method = method.isidentifier() and f"in {method}," in lines
+    if owner.isidentifier() and not is_own_method:
+        where = owner  # a timer or a reply has led to the method that `lines` name
+    kinds = [kind for kind in type(error).__mro__ if kind.__module__ == "builtins"]
+    raised = tuple(kind.__name__ for kind in kinds)
+    return StudentError(f"{where} raised {named(error)}{more}", lines, raised)
 
 
 def _stub_of(error: NotImplementedError, where: str) -> str:

@@ -38,11 +38,17 @@ class StudentError(CheckStopped):
     ----------
     own_lines : str
         The student's traceback lines, most recent last, without any library's.
+    raised : tuple of str
+        The names of the built-in classes that the student's error is an instance of.
+        Unlike the error itself, they also leave the grader's sandbox.
     """
 
-    def __init__(self, sentence: str, own_lines: str = "") -> None:
+    def __init__(
+        self, sentence: str, own_lines: str = "", raised: tuple[str, ...] = ()
+    ) -> None:
         super().__init__(sentence)
         self.own_lines = own_lines
+        self.raised = raised
 
 
 class NotWritten(StudentError):

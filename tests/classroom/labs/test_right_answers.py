@@ -10,8 +10,10 @@ from p2pkit.classroom.lab_files import Course, export
 from p2pkit.classroom.lab_files.release import run_in_process
 from p2pkit.classroom.labs import LabSession, find
 from p2pkit.classroom.labs.check import near
+from p2pkit.classroom.sandbox.sandbox import SandboxSubject
 from p2pkit.harness import LocalSubject
 from tests.classroom.labs.solved_classes import names_of
+from tests.support.sandbox import needs_sandbox, sandbox_of
 
 COURSE = Course(Path(__file__).parents[3] / "labs")
 
@@ -75,6 +77,30 @@ def test_true_or_false_is_judged_alike(slug: str, check_id: str, name: str) -> N
 
     assert share(np.bool_) == 1
     assert share(lambda result: result or None) == share(int) == 0
+
+
+@needs_sandbox
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("error", "holds"),
+    [
+        ("type('Malformed', (ValueError,), {})()", True),
+        ("UnicodeError()", True),
+        ("KeyError('no ValueError')", False),
+    ],
+)
+def test_any_value_error_refuses_bencoding_in_the_sandbox(
+    error: str, *, holds: bool
+) -> None:
+    lab = find("lab6_bandwidth")
+    code = f"def bdecode(data):\n    raise {error}\n\ndef kind(data):\n    return None"
+
+    with sandbox_of(code) as sandbox:
+        verdict = lab["2.3"].examine(
+            SandboxSubject(sandbox), lab.case("2.3", "generic")
+        )
+
+    assert verdict.share == holds
 
 
 def test_a_missing_false_is_not_blamed_on_the_proof() -> None:

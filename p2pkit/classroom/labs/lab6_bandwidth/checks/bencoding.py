@@ -165,4 +165,4 @@ def _not_rejected(subject: Subject, data: bytes) -> str:
     try:
         return f"{call} returned {abridged(subject.call('bdecode', data))}"
     except StudentError as error:
-        return "" if "ValueError" in str(error) else f"{error}; the call was {call}"
+        return "" if "ValueError" in error.raised else f"{error}; the call was {call}"
