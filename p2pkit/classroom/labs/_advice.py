@@ -13,6 +13,8 @@ from p2pkit.harness.scenarios.findings import NO_ERROR
 
 SOCKETS_ADVICE = "on sockets too, time and randomness come only from `self.ctx`"
 
+BOOL_ADVICE = "it returns `True` or `False` in every case, and no other value"
+
 NOT_TESTED = "not tested"
 """The `expected` text of a finding from `only_if`, whose `measured` is the reason."""
 
@@ -42,7 +44,7 @@ def true_or_false(
 ) -> Finding:
     """Require `True` or `False` of each call: `None`, 0 and 1 are wrong results."""
     if all(bool(call.result) == call.expected for call in calls):  # she keeps `rule`
-        rule = "it returns `True` or `False` in every case, and no other value"
+        rule = BOOL_ADVICE
     return compare_calls(claim, calls, rule, weight, same=is_)
 
 

@@ -3,6 +3,7 @@
 import pytest
 
 from p2pkit.classroom.labs import LabSession, find
+from p2pkit.classroom.labs._advice import BOOL_ADVICE
 from p2pkit.classroom.labs.check import GENERIC_TICKET
 from p2pkit.classroom.labs.check_report import CheckReport
 from p2pkit.core import LabError
@@ -11,6 +12,7 @@ from tests.classroom.labs.test_true_reports import names_with
 
 pytestmark = pytest.mark.slow
 
+LAB1 = "lab1_gossip"
 LAB5 = "lab5_failure_detection"
 LAB11 = "lab11_packets"
 LAB13 = "lab13_project"
@@ -44,6 +46,14 @@ def report(slug, check_id, edit):
             ("flood", "peer != sender", "True"),
             ["on a tree a flood costs", *["on "] * 4],
         ),
+        (LAB1, "1.1", ("push", "hops + 1", "hops"), ["a copy has one hop more"]),
+        (LAB1, "1.1", ("push", "Tell(news.body", "Tell(rumor"), ["a copy has the"]),
+        (
+            "lab3_chord",
+            "2.2",
+            ("ring", "old is None or within", "old is None or not within"),
+            ["a closer node replaces it"],
+        ),
     ],
 )
 def test_only_a_broken_rule_is_not_met(slug, check_id, edit, claims):
@@ -53,6 +63,25 @@ def test_only_a_broken_rule_is_not_met(slug, check_id, edit, claims):
 
     assert len(unmet) == len(claims)
     assert all(map(str.startswith, unmet, claims))
+
+
+def test_a_count_in_place_of_a_bool_is_not_blamed_on_the_stored_rumors():
+    edit = "push", "return rumor in self.known", "return [*self.known].count(rumor)"
+
+    findings = report(LAB1, "1.2", edit).verdict.findings
+
+    assert [x.hint for x in findings if not x.holds] == [BOOL_ADVICE]
+
+
+@pytest.mark.parametrize(
+    ("old", "where", "method"),
+    [("ping.clock", "Pinger.receive", "receive"), ("pong.clock", "Pinger", "ping")],
+)
+def test_an_error_names_no_method_that_did_not_raise_it(old, where, method):
+    verdict = report("lab0_wire", "2.4", ("pinger", old, "1 / 0")).verdict
+
+    assert verdict.stopped.startswith(f"{where} raised ZeroDivisionError")
+    assert verdict.own_lines.startswith(f"in {method}, line")
 
 
 def test_an_error_in_a_library_shows_the_packet_and_only_own_lines():

@@ -124,7 +124,12 @@ STORED = "self.has[piece.number] = piece.data"
             "  met: a duplicate piece",
         ),
         ("lab2_search", "1.5", NO_HOP, "hops=1; the lowest was hops=0"),
-        ("lab2_search", "1.1", ("flood", "ttl > 0", "ttl < 0"), "not tested: but not"),
+        (
+            "lab2_search",
+            "1.1",
+            ("flood", "ttl > 0", "ttl < 0"),
+            "not tested: a query goes only",
+        ),
         (
             "lab2_search",
             "3.2",

@@ -137,22 +137,22 @@ def retransmits(subject: Subject, case: Case) -> Verdict:
     node.ask("ping", 1, 5)
     at_once = node.take()
     later = node.wait(config.timeout_s * config.tries * 3)
-    node.hear(1, wire.Pong(5, 9))  # too late
-    silent = list(node.ctx.events)
+    what = "it emitted"
+    gave_up = [wire.GaveUp(5)]
+    ends = compare("after the last try it gives up", what, node.ctx.events, gave_up)
+    node.hear(1, wire.Pong(5, 9))
+    late = compare("a late pong is ignored", what, node.ctx.events, gave_up)
     other = _single_node(subject, case)
     other.ask("ping", 1, 6)
     other.wait(config.timeout_s * 1.5)
     more = other.hear(1, wire.Pong(6, 9))
     more += other.hear(1, wire.Pong(6, 9))  # a duplicate
     more += other.wait(config.timeout_s * 10)
-    answer_ends = "an answer ends it, and is reported once"
-    if more:
-        ended = sends(answer_ends, more, [], "no try follows a pong", 2.0)
-    else:
-        events = other.ctx.events
-        right = [wire.Answered(6, 2)]
-        what = "after a pong at 1.5 timeouts, it had emitted"
-        ended = compare(answer_ends, what, events, right, _TRIES_RULE, 2.0)
+    claim = "an answer is reported once, with its number of tries"
+    what = "after a pong at 1.5 timeouts, it had emitted"
+    right = [wire.Answered(6, 2)]
+    reported = compare(claim, what, other.ctx.events, right, _TRIES_RULE, 2.0)
+    ended = in_turn(sends("no try follows a pong", more, []), reported)
     findings = (
         Finding(
             "a ping is sent at once, and retransmitted after each timeout",
@@ -163,12 +163,7 @@ def retransmits(subject: Subject, case: Case) -> Verdict:
             2.0,
         ),
         _check_schedule(subject, case),
-        compare(
-            "after the last try it reports GaveUp, and ignores a late pong",
-            "it emitted",
-            silent,
-            [wire.GaveUp(5)],
-        ),
+        in_turn(ends, late),
         seen_in(other, ended),
         _check_later_pings(subject, case),
     )

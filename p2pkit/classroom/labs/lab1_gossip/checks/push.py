@@ -3,7 +3,7 @@
 from math import ceil, log
 from statistics import fmean
 
-from p2pkit.classroom.labs._advice import only_if
+from p2pkit.classroom.labs._advice import BOOL_ADVICE, only_if
 from p2pkit.classroom.labs._repeatable import same_run
 from p2pkit.classroom.labs._runs import also_visible, play_each, verdict_on
 from p2pkit.classroom.labs.check import (
@@ -61,6 +61,7 @@ from p2pkit.harness import (
     shown,
 )
 from p2pkit.harness.scenarios.comparison import compare, sends
+from p2pkit.harness.scenarios.findings import in_turn
 
 PUSH_DURATION_S = 0.5
 """Simulated time allowed for a push to finish: 50 hops of 10 ms."""
@@ -78,11 +79,12 @@ def forwards_new_rumor(subject: Subject, case: Case) -> Verdict:
     sent = node.hear(0, Tell(RUMOR, 4))
     tells = sent.only(Tell)
     different, at_random = _check_recipients(push, case)
-    copies = sends(
-        "the text stays as it was, and hops grow by one",
-        sent,
-        f"copies of {shown(Tell(RUMOR, 5))}",
-        holds=all(tell.message == Tell(RUMOR, 5) for tell in tells),
+    right = f"copies of {shown(Tell(RUMOR, 5))}"
+    bodies = {tell.message.body for tell in tells}
+    hops = {tell.message.hops for tell in tells}
+    copies = in_turn(
+        sends("a copy has the text of the rumor", sent, right, holds=bodies == {RUMOR}),
+        sends("a copy has one hop more", sent, right, holds=hops == {5}),
     )
     findings = (
         sends(
@@ -117,6 +119,8 @@ def ignores_duplicates(subject: Subject, case: Case) -> Verdict:
     knows = [node.ask("knows", rumor_id(body)) for body in (RUMOR, RUMOR_2, b"nothing")]
     rule = "a rumor is known by the id of its text; Push does not reply to a duplicate"
     duplicate = sends("a duplicate is not forwarded", again, [], rule)
+    are_bools = all(isinstance(result, bool) for result in knows)
+    stored = "each rumor is stored where knows() looks for it"
     findings = (
         only_if(first, "the first copy was not forwarded", duplicate),
         sends(
@@ -127,8 +131,8 @@ def ignores_duplicates(subject: Subject, case: Case) -> Verdict:
             "for two rumors that it received and one that it did not, knows returned",
             knows,
             [True, True, False],
-            "each rumor is stored where knows() looks for it",
-            holds=knows[0] is knows[1] is True and knows[2] is False,
+            stored if are_bools else BOOL_ADVICE,
+            holds=are_bools and knows == [True, True, False],
         ),
         _check_many_rumors(subject, case),
     )

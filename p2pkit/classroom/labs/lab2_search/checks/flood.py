@@ -88,18 +88,10 @@ def forwards_query(subject: Subject, case: Case) -> Verdict:
     recipients = {packet.to for packet in sent}
     onward = _query(ttl=3, hops=3)
     right = [(peer, onward) for peer in others]
-    to_all = sends(
-        "a query is forwarded to every other neighbor",
-        sent,
-        right,
-        holds=set(others) <= recipients,
-    )
-    no_echo = sends(
-        "but not back to the one it came from, and nowhere else",
-        sent,
-        right,
-        holds=recipients <= set(others),
-    )
+    claim = "a query is forwarded to every other neighbor"
+    to_all = sends(claim, sent, right, holds=set(others) <= recipients)
+    claim = "a query goes only to the neighbors other than its sender"
+    no_echo = sends(claim, sent, right, holds=recipients <= set(others))
     counts = sends(
         "once to each, with a TTL of one less and one hop more",
         sent,

@@ -105,7 +105,7 @@ def forwards_walker(subject: Subject, case: Case) -> Verdict:
     end = Library(subject.protocol("Walkers", SPEC), settings(case), 1, case.seed)
     turned = end.hear(0, Walk(TITLE, ORIGIN, 5, 3))
     at_random = ask(
-        "but not back" if "neighbor 2" in chosen else "to a random one",
+        "the next hop is drawn from the neighbors other than the sender",
         len(chosen) == WALK_NEIGHBORS - 1 and "neighbor 2" not in chosen,
         f"each of the {WALK_NEIGHBORS - 1} others at one time or another",
         f"{TRIALS} walkers from neighbor 2 went to {', '.join(sorted(chosen))}",
@@ -122,7 +122,7 @@ def forwards_walker(subject: Subject, case: Case) -> Verdict:
         ),
         seen_in(went_back, only_if(chosen, "no walker went on", at_random)),
         sends(
-            "unless there is no other way",
+            "at a dead end a walker goes back",
             turned,
             "one Walk to neighbor 0, its only neighbor",
             "without others, the sender is the only choice",
@@ -163,7 +163,7 @@ def walker_terminates(subject: Subject, case: Case) -> Verdict:
     findings = (
         in_turn(
             sends("with steps=2 a walker goes on", on, "one Walk", holds=len(on) == 1),
-            sends("with its last step a walker ends", expired, [], "that is steps=1"),
+            sends("with steps=1 a walker ends", expired, []),
         ),
         sends(
             "where the title is, it ends with a hit",

@@ -358,21 +358,24 @@ def _check_notify(ring: type[Any], case: Case) -> list[Finding]:
     harness = Harness(ring, case, 0)
     last = harness.after[-1]
     before = harness.after[-2]
-    findings = []
+    findings: list[Finding] = []
     rule = "the first peer is adopted, and later ones if in (predecessor, me)"
     harness.node._begin_case()
     for peer, right, claim in (
         (before, before, "the first node that notifies becomes the predecessor"),
         (last, last, "a closer node replaces it"),
-        (before, last, "a more distant node does not"),
+        (before, last, "a more distant node does not replace it"),
         (harness.me, last, "it does not become its own predecessor"),
     ):
+        earlier = harness.table()["predecessor"]
         sent = harness.node.hear(peer.address, wire.Notify(peer))
         what = f"after a Notify from {harness.text(peer.id)}, its predecessor is"
         now = harness.table()["predecessor"]
         adopts = harness.expect(claim, what, now, right.id, rule)
         silence = sends("a Notify gets no reply", sent, [])
-        if findings:
+        if peer != right:  # this Notify must change nothing
+            adopts = builds_on(now != earlier, "its predecessor was wrong", adopts)
+        elif findings:
             adopts = builds_on(now is not None, "it adopts no predecessor", adopts)
         findings.append(in_turn(silence, adopts))
     return findings

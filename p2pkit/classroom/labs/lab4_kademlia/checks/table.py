@@ -244,12 +244,10 @@ def _check_answered_ping(harness: Harness, lost: int, answer_s: float) -> Findin
     extra = node.wait(pings[-1].at_s + 0.8 * answer_s - node.ctx.now_s)
     extra += harness.pong(pings, harness.contacts[oldest_id])
     extra += node.wait(4 * answer_s)
-    claim = (
-        f"a reply to the {'second' if lost else 'first'} ping keeps the contact, and "
-        "ends the pings"
-    )
+    reply = f"a reply to the {'second' if lost else 'first'} ping"
     if extra:
-        return sends(claim, extra, [], f"{advice}, and stop at a reply", 2.0)
+        return sends(f"{reply} ends the pings", extra, [], weight=2.0)
+    claim = f"{reply} keeps the contact"
     return _check_order(claim, harness, [*others, oldest_id], [], 2.0)
 
 
@@ -281,18 +279,15 @@ def _check_full_bucket(harness: Harness, k: int, order: list[int]) -> list[Findi
     fresh = harness.new_contact(BUCKET)
     harness.node._begin_case()
     harness.ping_from(fresh)
-    claim = (
-        "if the ping times out, and only then, that contact is evicted and the new one "
-        "appended"
-    )
+    claim = "no contact is evicted before the ping times out"
     rule = "the bucket changes when the ping has ended; a new contact goes to the end"
     what = f"right after a Ping from {text(fresh.id)}, the bucket is"
     early = harness.expect(claim, what, harness.bucket(), order, rule, 2.0)
     harness.node.wait(5.0)
     what = f"5 s after a Ping from {text(fresh.id)}, with no Pong, the bucket is"
-    late = harness.expect(
-        claim, what, harness.bucket(), [*order[1:], fresh.id], rule, 2.0
-    )
+    claim = "after the timeout, the new contact takes the place of the silent one"
+    replaced = [*order[1:], fresh.id]
+    late = harness.expect(claim, what, harness.bucket(), replaced, rule, 2.0)
     findings.append(late if early.holds else early)
     harness.node._begin_case()
     for _ in range(3):

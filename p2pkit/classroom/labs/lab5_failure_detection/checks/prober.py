@@ -291,7 +291,8 @@ def relays_probes(subject: Subject, case: Case) -> Verdict:
     each = zip([*replies, nothing, nothing], acks, strict=False)
     relayed = in_turn(*(sends(claim, sent, [ack], rule, 2.0) for sent, ack in each))
     relayed = only_if(len(pings) <= 2, "it sends more pings than requested", relayed)
-    relayed = builds_on(len(set(tags)) == 2, "it uses no two different tags", relayed)
+    reason = "it did not ping the target with two different tags"
+    relayed = builds_on(len(set(tags)) == 2, reason, relayed)
     rule = "a duplicate of the target's ack is not passed on"
     once = sends("an answer is passed on once", sum(again, nothing), [], rule)
     findings: tuple[Finding, ...] = (
