@@ -113,7 +113,8 @@ class Reader(Flooding):
     class Config(Settings, frozen=True):
         table: object = None
 
-cluster = Cluster(Reader, 10, carrier="virtual", table=bytearray(80_000_000)).start()
+table = bytearray(80_000_000)
+cluster = Cluster(Reader, 10, carrier="virtual", progress="none", table=table).start()
 """
 
 
