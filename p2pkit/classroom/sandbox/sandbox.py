@@ -710,7 +710,7 @@ def to_local_error(raised: wire.Raised) -> LabError | RemoteProtocolError:
             return LabError(raised.text)
     kinds = {"NotWritten": NotWritten, "NeverEnds": NeverEnds}
     kind: type[StudentError] = kinds.get(raised.kind, StudentError)
-    return kind(raised.text, raised.lines, raised.classes)
+    return kind(raised.text, raised.lines, raised=raised.classes)
 
 
 # Hosts: processes that hold nodes, at most one from each run.

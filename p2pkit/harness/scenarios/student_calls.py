@@ -154,7 +154,7 @@ def student_error(error: BaseException, where: str) -> StudentError:
         where = owner  # a timer or a reply has led to the method that `lines` name
     kinds = [kind for kind in type(error).__mro__ if kind.__module__ == "builtins"]
     raised = tuple(kind.__name__ for kind in kinds)
-    return StudentError(f"{where} raised {named(error)}{more}", lines, raised)
+    return StudentError(f"{where} raised {named(error)}{more}", lines, raised=raised)
 
 
 def _stub_of(error: NotImplementedError, where: str) -> str:

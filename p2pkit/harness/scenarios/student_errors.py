@@ -44,7 +44,7 @@ class StudentError(CheckStopped):
     """
 
     def __init__(
-        self, sentence: str, own_lines: str = "", raised: tuple[str, ...] = ()
+        self, sentence: str, own_lines: str = "", *, raised: tuple[str, ...] = ()
     ) -> None:
         super().__init__(sentence)
         self.own_lines = own_lines
