@@ -195,8 +195,9 @@ class Testbed:
         for line in lines:
             self.wait(0.2 if numbers else 0.0)
             numbers.append(str(next(self._numbers)))
+            typed = f"{numbers[-1]} {line}"
             try:
-                self.node.protocol.command(typed := f"{numbers[-1]} {line}")
+                self.node.protocol.command(typed)
             except StudentError as error:
                 name_call(error, f"the command {typed!r}")
                 raise
