@@ -411,13 +411,14 @@ class Drawing:
     # The hue of each category, in the legend's order; others get a free one
     colors: Mapping[str, Hue] = field(default_factory=dict)
     scale: str = ""  # what a number as a color means
-    # By kind of edge: a hue, ``faint``, ``selected`` for only the selected node's, or
-    # ``incoming`` to mark those that lead to the selected node, instead of its own
+    # By kind of edge: a hue, ``faint``, or ``selected`` for only the selected node's
     edges: Mapping[str, str] = field(default_factory=dict)
     # Returns the looks to replace, by name, for what no single node knows
     combine: Callable[[Overview], Mapping[str, Look]] | None = None
     # `combine` draws no single operation, so it always receives all records
     is_state: bool = False
+    # Faint kinds of edges of which a selected node marks the incoming ones, not its own
+    _incoming: Sequence[str] = field(default=(), kw_only=True)
     # What the number on each node means, if its category does not say so
     _number: str = field(default="", kw_only=True)
     # Completes a look, given every node's address by name, whenever that node died
@@ -429,7 +430,7 @@ class Drawing:
         hues = get_args(Hue)
         for chosen, known in (
             (self.colors.values(), hues),
-            (self.edges.values(), (*hues, "faint", "selected", "incoming")),
+            (self.edges.values(), (*hues, "faint", "selected")),
             ([self.chart.kind] if self.chart else [], get_args(ChartKind)),
         ):
             if wrong := [choice for choice in chosen if choice not in known]:

@@ -15,7 +15,7 @@ from tests.systems.scene_user import using
 DEMOS = [*bundled_targets(), *SCENES]
 QUICK = "cyclon", "ipfs", "boinc", "dynamo"
 
-BACKGROUND = "gray", "faint", "selected", "incoming"
+BACKGROUND = "gray", "faint", "selected"
 """The styles of what does not stand out."""
 
 

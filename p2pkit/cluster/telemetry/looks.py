@@ -370,7 +370,8 @@ class LookTracker:
         if error and not self._has_warned:
             self._has_warned = True
             logging.getLogger("p2pkit").warning("the drawing failed in %s", error)
-        legend = Legend(colors, HUES, dict(drawing.edges), error=error)
+        edges = {**drawing.edges, **dict.fromkeys(drawing._incoming, "incoming")}
+        legend = Legend(colors, HUES, edges, error=error)
         if self._low <= self._high:
             legend = replace(legend, scale=(chosen.scale, self._low, self._high))
         if self._picture is not None:
