@@ -181,7 +181,7 @@ DESCRIPTIONS = {
         layout="id-ring",
         drawing=Drawing(
             _look,
-            colors=LOOKUP_COLORS | {"keys that it owns": "purple"},
+            colors=LOOKUP_COLORS | {"keys that it owns": "pink"},
             edges={
                 "finger": "selected",
                 "successor": "selected",
