@@ -176,3 +176,14 @@ def test_a_search_does_not_count_the_warm_up_as_reached():
     found = chatty([lambda _: True], nodes=1).explore(calls=1, timers=0)
 
     assert set(found.never_reached) == {"Gossip", "Settled"}
+
+
+def test_a_search_that_is_cut_off_does_not_count_it_either():
+    def presses_stop(run):
+        if len(run.history) > 2:
+            raise KeyboardInterrupt
+
+    found = chatty([presses_stop], nodes=1).explore(calls=5, timers=0)
+
+    assert found.is_cut_off
+    assert set(found.never_reached) == {"Gossip", "Settled"}
