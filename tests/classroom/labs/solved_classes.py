@@ -5,6 +5,7 @@ from typing import Any
 
 from p2pkit.classroom.lab_files import export
 from p2pkit.classroom.lab_files.release import run_in_process
+from p2pkit.classroom.lab_files.verify import CellEdit, WrongAnswer, apply_wrong_answer
 from tests.classroom.labs.solutions import COURSE
 
 NODES = {
@@ -35,3 +36,9 @@ def names_of(notebook: Any) -> dict[str, Any]:
 @cache
 def solved(slug: str) -> Any:
     return names_of(COURSE.source(slug))[NODES[slug]]
+
+
+def names_with(slug, *edits):
+    """Return the names of a solution with edits: a cell, its old and its new text."""
+    wrong = WrongAnswer("", {}, tuple(CellEdit(x, new, old) for x, old, new in edits))
+    return names_of(apply_wrong_answer(COURSE.source(slug), wrong))

@@ -8,7 +8,7 @@ from p2pkit.classroom.labs.check import GENERIC_TICKET
 from p2pkit.classroom.labs.check_report import CheckReport
 from p2pkit.core import LabError
 from p2pkit.harness import LocalSubject
-from tests.classroom.labs.test_true_reports import names_with
+from tests.classroom.labs.solved_classes import names_with
 
 pytestmark = pytest.mark.slow
 

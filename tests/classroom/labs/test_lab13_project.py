@@ -23,7 +23,7 @@ from p2pkit.core import Id, format_address
 from p2pkit.core.libraries import bdecode, bencode
 from p2pkit.harness import LocalSubject
 from p2pkit.protocols import Kademlia
-from tests.classroom.labs.test_true_reports import names_with
+from tests.classroom.labs.solved_classes import names_with
 from tests.support.libtorrent_client import require_libtorrent
 
 pytestmark = pytest.mark.slow

@@ -5,22 +5,14 @@ from dataclasses import replace
 
 import pytest
 
-from p2pkit.classroom.lab_files.verify import CellEdit, WrongAnswer, apply_wrong_answer
 from p2pkit.classroom.labs import LabSession, find
 from p2pkit.classroom.labs.check_report import CheckReport
 from p2pkit.core import LabError
 from p2pkit.harness import LocalSubject, Verdict, ask
 from p2pkit.harness.scenarios.comparison import abridged
-from tests.classroom.labs.solutions import COURSE
-from tests.classroom.labs.solved_classes import names_of
+from tests.classroom.labs.solved_classes import names_with
 
 pytestmark = pytest.mark.slow
-
-
-def names_with(slug, *edits):
-    """Return the names of a solution with edits: a cell, its old and its new text."""
-    wrong = WrongAnswer("", {}, tuple(CellEdit(x, new, old) for x, old, new in edits))
-    return names_of(apply_wrong_answer(COURSE.source(slug), wrong))
 
 
 def report(slug, check_id, names):
