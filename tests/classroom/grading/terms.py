@@ -107,15 +107,17 @@ class Term:
         name: str,
         files: Mapping[str, str],
         day: int = 1,
-        uploaded: datetime | None = None,
+        uploaded: datetime | Mapping[str, datetime] | None = None,
     ) -> str:
         """Write a zip that was saved five minutes into a day of December.
 
         Its files have the date of their upload, as on Moodle, or else of its packing.
         """
-        date = (uploaded or datetime(2026, 12, day)).timetuple()[:6]
+        if not isinstance(uploaded, Mapping):
+            uploaded = dict.fromkeys(files, uploaded or datetime(2026, 12, day))
         with zipfile.ZipFile(self.folder / name, "w") as archive:
             for path, text in files.items():
+                date = uploaded[path].timetuple()[:6]
                 archive.writestr(zipfile.ZipInfo(path, date), text)
         saved_s = datetime(2026, 12, day, 0, 5).timestamp()
         os.utime(self.folder / name, (saved_s, saved_s))

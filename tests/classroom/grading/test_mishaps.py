@@ -65,7 +65,7 @@ def test_a_class_with_mishaps_has_no_wrong_number_or_needless_decision(
     term = Term(tmp_path, monkeypatch)
     rng = random.Random(f"{platform} {seed}")
     unlucky = rng.sample(range(60), 12)
-    people, drafts, files, truth = [], {}, {}, {}
+    people, drafts, files, truth, uploaded = [], {}, {}, {}, {}
     for index in range(60):
         name = f"s{chr(97 + index // 26)}{chr(97 + index % 26)}x"
         days = 0 if platform == "canvas" else rng.choice([0, 0, 0, 1, 3])
@@ -76,7 +76,9 @@ def test_a_class_with_mishaps_has_no_wrong_number_or_needless_decision(
         chosen = rng.choice(orderly)
         if index in unlucky:
             chosen = mishaps[unlucky.index(index) % len(mishaps)]
-        files |= paths(platform, person, chosen, 50_000 + 10 * index)
+        own_files = paths(platform, person, chosen, 50_000 + 10 * index)
+        files |= own_files
+        uploaded |= dict.fromkeys(own_files, when)
         if rng.random() < 0.5:
             early = person._replace(when=DUE - timedelta(days=3))
             drafts |= paths(platform, early, {FILE: notebook(DRAFT, name)}, 100 + index)
@@ -90,12 +92,14 @@ def test_a_class_with_mishaps_has_no_wrong_number_or_needless_decision(
     )
     early = [person._replace(when=DUE - timedelta(days=3)) for person in people]
     term.write("r.csv", roster(platform, early)[0])
-    term.grade(term.download("early.zip", drafts, 1))
+    is_moodle = platform == "moodle"  # whose zip dates each file by its upload
+    drafted = early[0].when if is_moodle else None
+    term.grade(term.download("early.zip", drafts, 1, drafted))
     term.write("r.csv", roster(platform, people)[0])
     if platform == "blackboard":  # its downloads have all attempts
         files |= drafts
 
-    term.grade(term.download("all.zip", files, 3))
+    term.grade(term.download("all.zip", files, 3, uploaded if is_moodle else None))
 
     given = {id_: n for id_, n in term.points().items() if n is not None}
     totals = {row["student"]: row["total"] for row in term.rows("term.csv")}

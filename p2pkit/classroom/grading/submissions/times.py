@@ -69,7 +69,8 @@ class Upload(NamedTuple):
         if other.time.latest < self.time.earliest:
             return False
         is_dated = self.attempt.label.platform == "moodle"  # by the upload
-        is_same_submitter = self.attempt.submitter == other.attempt.submitter
+        # Without the lab, since she may have sent another lab's notebook.
+        is_same_submitter = self.attempt.submitter[1:] == other.attempt.submitter[1:]
         return is_dated and is_same_submitter and 0 < self.date < other.date
 
 
