@@ -79,6 +79,9 @@ def counting(kind):
             size_bytes = len(self.codec.encode(message)) + UDP_HEADER_BYTES
             self.counts.update({f"{way}_messages": 1, f"{way}_bytes": size_bytes})
 
+        def holds(self, key):
+            return key in self.values
+
         def take_counts(self):
             counts = dict(self.counts)
             self.counts.clear()
@@ -87,13 +90,17 @@ def counting(kind):
     return Counting
 
 
-def prepare(kind, owner):
+def prepare(kind, cluster):
+    """Store a song; return a call that looks for it, and the nodes that lack it."""
+    *others, owner = cluster
     if kind is textbook.Kademlia:
         key = owner.put(b"song")
-        return lambda node: node.get(key)
+        # On sockets, the ports decide which nodes hold it and so would send nothing.
+        others = [node for node in others if not node.holds(key)]
+        return lambda node: node.get(key), others
     owner.share("song")
     options = {"walkers": 4, "ttl": 12} if kind is textbook.RandomWalk else {}
-    return lambda node: node.search("song", wait_s=0.3, **options)
+    return lambda node: node.search("song", wait_s=0.3, **options), others
 
 
 def rows_of(cost):
@@ -115,13 +122,13 @@ def compare(design, backend, seed, **faults):
     options = {"seed": seed, "progress": "none", **settings, **backend}
     with Cluster(counting(kind), NODES, **options) as cluster:
         with measure_cost(cluster.wait_ready()):  # waits for what a put sets off
-            call = prepare(kind, cluster[-1])
+            call, callers = prepare(kind, cluster)
         cluster.link(Link(latency=Uniform(0.005, 0.02), **faults))
         expected = {node.name: Counter(row()) for node in cluster}
         for node in cluster:
             node.take_counts()
         with measure_cost(cluster) as cost:
-            for caller in list(cluster)[:3]:
+            for caller in callers[:3]:
                 with suppress(P2PError):
                     call(caller)
                 # On sockets, the counters could not tell overlapping calls apart.
