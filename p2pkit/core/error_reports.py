@@ -20,8 +20,8 @@ from p2pkit.introspection.user_code import (
 from p2pkit.runtime.notebook_errors import chain_entries, replace_traceback
 
 _DRIVER_PACKAGES = (
-    "calls", "cluster", "core", "introspection", "net", "pickling", "proxies",
-    "runtime", "scenes", "sim",
+    "calls", "cluster", "core", "introspection", "net", "pickling", "runtime",
+    "scenes", "sim", "untrusted",
 )  # fmt: skip
 _MACHINERY = (
     *(os.path.join(PACKAGE_DIR, package, "") for package in _DRIVER_PACKAGES),

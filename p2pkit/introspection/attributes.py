@@ -80,7 +80,8 @@ _MACHINERY_MODULES = (
     "p2pkit.cluster.", "p2pkit.harness.", "asyncio.", "concurrent.", "threading.",
     "_thread.", "socket.", "ssl.", "logging.", "random.", "numpy.random.",
     "functools.", "contextlib.", "weakref.", "p2pkit.classroom.sandbox.",
-    "p2pkit.introspection.", "p2pkit.pickling.", "p2pkit.proxies.", "p2pkit.runtime.",
+    "p2pkit.introspection.", "p2pkit.pickling.", "p2pkit.runtime.",
+    "p2pkit.untrusted.",
 )  # fmt: skip
 _TEXT_CLASSES = ("uuid.", "pathlib.", "ipaddress.", "re.Pattern", "builtins.sentinel")
 _ARRAY_CLASSES = ("numpy.ndarray", "numpy.generic")

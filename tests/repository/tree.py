@@ -14,7 +14,7 @@ TESTS = ROOT / "tests"
 KIT = (
     "core", "sim", "net", "faults", "protocols", "attacks", "observe", "cluster",
     "calls", "scenes", "view", "cli", "textbook", "pickling", "introspection",
-    "proxies", "runtime",
+    "runtime", "untrusted",
 )  # fmt: skip
 
 

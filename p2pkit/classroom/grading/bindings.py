@@ -10,7 +10,7 @@ from p2pkit.classroom.grading.gradebook import Grade, Lapse
 from p2pkit.classroom.grading.overrides import EVERY_ATTEMPT, Override, Overrides
 from p2pkit.classroom.grading.submissions.attempts import Attempt
 from p2pkit.classroom.grading.submissions.choosing import Chooser, History
-from p2pkit.classroom.grading.submissions.spares import Substance, substance
+from p2pkit.classroom.grading.submissions.spare_uploads import Substance, substance
 from p2pkit.classroom.lab_files.rosters import ANONYMOUS, revealed_ids
 from p2pkit.core import LabError
 

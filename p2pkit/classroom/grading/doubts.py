@@ -5,14 +5,14 @@ from typing import NamedTuple
 
 from msgspec import structs
 
-from p2pkit.classroom.grading.results import CheckResult, Result
-from p2pkit.classroom.grading.settings import Reason
-from p2pkit.classroom.grading.signs import (
+from p2pkit.classroom.grading.result_facts import (
     CheckFailed,
     NewerPython,
     OtherExercises,
     WrongTicket,
 )
+from p2pkit.classroom.grading.results import CheckResult, Result
+from p2pkit.classroom.grading.settings import Reason
 from p2pkit.classroom.labs.lab import Lab
 from p2pkit.classroom.labs.own_labs import is_own_lab
 
@@ -41,8 +41,8 @@ def doubts_about(result: Result, lab: Lab) -> Iterator[Doubt]:
     lost = {check.id: check for check in result.checks if check.earned < check.points}
     if not lost:
         return
-    newer = [sign for sign in result.signs or () if isinstance(sign, NewerPython)]
-    if errors := [sign.error for sign in newer if sign.check in lost]:
+    newer = [fact for fact in result.facts or () if isinstance(fact, NewerPython)]
+    if errors := [fact.error for fact in newer if fact.check in lost]:
         yield Doubt(
             "the code raised an error that a newer Python than the grader's may not "
             "raise; grade the download on the students' Python with --fresh, as "

@@ -17,13 +17,13 @@ from p2pkit.classroom.grading.gradebook import (
     Grade,
     grade_of,
 )
+from p2pkit.classroom.grading.ledger_doubts import LedgerDoubts
 from p2pkit.classroom.grading.notebooks import Submission
 from p2pkit.classroom.grading.overrides import Override, Overrides
-from p2pkit.classroom.grading.questions import Questions
+from p2pkit.classroom.grading.result_facts import NeedsPersonal
 from p2pkit.classroom.grading.results import Record, Result
 from p2pkit.classroom.grading.running.batch import Outcome
 from p2pkit.classroom.grading.settings import Pairs, Reason, Settings
-from p2pkit.classroom.grading.signs import NeedsPersonal
 from p2pkit.classroom.grading.submissions import extensions
 from p2pkit.classroom.grading.submissions.attempts import Attempt, Download
 from p2pkit.classroom.grading.submissions.choosing import Chooser, History
@@ -164,7 +164,7 @@ class GradesFolder:
             outcome.record,
             rules=rules,
             caveats=tuple(caveats),
-            checks=self.questions.checks_of(work.slug),
+            checks=self.ledger_doubts.checks_of(work.slug),
         )
         if record != outcome.record:
             self.ledger.results(counts, work.team).put(work, record)
@@ -207,9 +207,9 @@ class GradesFolder:
         is_final = any(row.is_final for row in rows)
         if grade.entry.record.result.refused and not is_final:
             return structs.replace(grade, doubts=())
-        doubts = [*self.questions.on_overrides(grade)]
+        doubts = [*self.ledger_doubts.on_overrides(grade)]
         if not is_final:
-            doubts += [*grade.doubts, *self.questions.on_work(grade, rows)]
+            doubts += [*grade.doubts, *self.ledger_doubts.on_work(grade, rows)]
         accept = self.settings.lab(grade.result.lab).accept
         if grade.entry.record.result.checks and not grade.entry.record.checks:
             accept += STAND_UNTIL_REGRADED
@@ -295,7 +295,7 @@ class GradesFolder:
 
     def aliases(self) -> list[str]:
         """Return the ids from labels whose submitter may also have another id."""
-        twins = self.questions.twins
+        twins = self.ledger_doubts.twins
         if self.register.roster:
             return sorted({*twins, *twins.values()})
         same: dict[tuple[str, ...], list[Attempt]] = {}
@@ -376,7 +376,7 @@ class GradesFolder:
         self.sheets = self._sheets()
         self.extensions = self._extensions()
         self.settings = extensions.with_extensions(self._given, self.extensions)
-        self.questions = Questions(self.bindings, self.ledger, self.course)
+        self.ledger_doubts = LedgerDoubts(self.bindings, self.ledger, self.course)
 
     def _sheets(self) -> dict[str, Roster]:
         """Return the current worksheet of each lab that has attempts and one."""

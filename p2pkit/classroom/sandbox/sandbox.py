@@ -33,8 +33,8 @@ from p2pkit.harness.scenarios.scenario import ProtocolSpec
 from p2pkit.harness.scenarios.student_errors import NeverEnds, NotWritten, StudentError
 from p2pkit.harness.scenarios.student_protocol import Examined, with_face
 from p2pkit.net.node import NetContext
-from p2pkit.proxies import effects, values
 from p2pkit.runtime.debuggers import undebugged_children
+from p2pkit.untrusted import effects, values
 
 TOTAL_MEMORY_BYTES = 1024 * MIB
 """Memory budget of all children together; each still gets `MIN_MEMORY_BYTES`."""

@@ -13,7 +13,7 @@ from typing import Annotated
 import msgspec
 from msgspec import Meta
 
-from p2pkit.proxies.effects import (
+from p2pkit.untrusted.effects import (
     Closed,
     Data,
     Emitted,

@@ -8,7 +8,7 @@ from typing import Any, NamedTuple
 
 from p2pkit.cluster.room import frames
 from p2pkit.core import Address, Contact
-from p2pkit.proxies.effects import Sent
+from p2pkit.untrusted.effects import Sent
 
 MAX_MESSAGES = 500
 

@@ -13,8 +13,8 @@ from typing import NamedTuple
 from p2pkit.cluster.room import frames
 from p2pkit.cluster.room.frames import Answer, Deliver, Input, Leave, Report, Request
 from p2pkit.core import Address, P2PError
-from p2pkit.proxies.effects import Emitted, Sent
-from p2pkit.proxies.values import truncate
+from p2pkit.untrusted.effects import Emitted, Sent
+from p2pkit.untrusted.values import truncate
 
 WINDOW = 32
 """Maximum inputs that were sent and are not answered."""

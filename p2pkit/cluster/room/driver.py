@@ -29,8 +29,8 @@ from p2pkit.core.error_reports import running_line
 from p2pkit.core.value_text import is_address
 from p2pkit.introspection.attributes import note_initial_attributes
 from p2pkit.introspection.user_code import is_user_file
-from p2pkit.proxies.effects import Emitted, Sent, TimerCanceled, TimerSet
-from p2pkit.proxies.values import NotSerializable
+from p2pkit.untrusted.effects import Emitted, Sent, TimerCanceled, TimerSet
+from p2pkit.untrusted.values import NotSerializable
 
 MAX_IMMEDIATE_TIMERS = 100
 """How many timers without a delay run after one input; others go through the seat."""

@@ -21,7 +21,7 @@ import msgspec
 from msgspec import Meta
 
 from p2pkit.core import FrameTooLarge
-from p2pkit.proxies.effects import (
+from p2pkit.untrusted.effects import (
     Data,
     Effect,
     Emitted,

@@ -10,7 +10,7 @@ from p2pkit.core import Contact, Edge, Targets
 from p2pkit.core.description import Look
 from p2pkit.core.state import id_bits_of
 from p2pkit.observe.frames import NodeLook, Scene
-from p2pkit.proxies.values import NotSerializable
+from p2pkit.untrusted.values import NotSerializable
 
 MAX_CATEGORIES = 8
 """Maximum colors, rings or kinds of edge of one node; each is a line of the legend."""

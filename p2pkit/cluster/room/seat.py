@@ -48,8 +48,8 @@ from p2pkit.core.context import edges_to, public_methods
 from p2pkit.core.description import Look
 from p2pkit.core.driver import VIA_TIMER, Node, NodeTimer
 from p2pkit.protocols.registry import find_description
-from p2pkit.proxies.effects import Emitted, Sent, TimerCanceled, TimerSet
-from p2pkit.proxies.values import NotSerializable
+from p2pkit.untrusted.effects import Emitted, Sent, TimerCanceled, TimerSet
+from p2pkit.untrusted.values import NotSerializable
 
 MAX_CAUSES = 4_096
 """How many causes a seat remembers; work for an older one is drawn for no call."""

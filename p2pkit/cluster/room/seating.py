@@ -26,8 +26,8 @@ from p2pkit.core import (
     brief,
     format_address,
 )
-from p2pkit.proxies.values import NotSerializable
 from p2pkit.runtime.waits import wait_for_all
+from p2pkit.untrusted.values import NotSerializable
 
 MAX_LISTED = 8
 """Maximum names above the overlay, which has them all."""

@@ -19,7 +19,7 @@ from p2pkit.cluster.telemetry import default_drawing
 from p2pkit.core import Id, addresses, description, events
 from p2pkit.core.value_text import value_text
 from p2pkit.introspection.attributes import unpack
-from p2pkit.proxies.values import (
+from p2pkit.untrusted.values import (
     Instance,
     NotSerializable,
     dump,

@@ -36,7 +36,7 @@ from p2pkit.core import ClusterError, Contact, Crashed, Operation, P2PError, Rec
 from p2pkit.core.driver import DropWarnings, NodeTimer
 from p2pkit.core.error_reports import running_line
 from p2pkit.faults import Plan
-from p2pkit.proxies.values import NotSerializable, truncate
+from p2pkit.untrusted.values import NotSerializable, truncate
 
 GRACE_S = 3.0
 """How long a node's timers and calls wait after a gap. If the gap was the lecturer's,

@@ -11,7 +11,7 @@ from p2pkit.core import Address, Edge, Protocol, Reply, Request, format_address
 from p2pkit.core.plain_data import with_stand_ins
 from p2pkit.core.value_text import value_text
 from p2pkit.introspection.attributes import dotted_attributes
-from p2pkit.proxies.values import NotSerializable
+from p2pkit.untrusted.values import NotSerializable
 
 MAX_CHARS = 400
 """Maximum length of a message's field, or of an attribute of the state."""

@@ -339,15 +339,15 @@ def test_an_anonymous_handout_stays_its_students_own(term: Term) -> None:
     text = received("handout.zip", {31: ["ben"], 32: ["ada"]})["ada"]
     grader = Grader(Course(SOURCES), LAB, Policy("words", personal=True))
 
-    def signs(student: str, *aliases: str) -> list[object]:
+    def facts(student: str, *aliases: str) -> list[object]:
         work = Submission(Path(), student, LAB, aliases=aliases)
         holder = grader.ticket_holder(work, text.encode())
-        return grader.restore(holder, text.encode()).signs
+        return grader.restore(holder, text.encode()).facts
 
     assert "Participant 32" in text
-    assert not signs("Participant 32")
-    assert not signs("ada", "Participant 32")
-    assert signs("ben", "Participant 31")
+    assert not facts("Participant 32")
+    assert not facts("ada", "Participant 32")
+    assert facts("ben", "Participant 31")
 
 
 def test_a_second_upload_does_not_grade_an_attempt_without_a_file(term: Term) -> None:

@@ -155,7 +155,7 @@ FORGERIES = {
 def test_forged_reply_terminates_the_node(why: str) -> None:
     body = (
         "import gc\nfrom p2pkit.classroom.sandbox import child\n"
-        "from p2pkit.proxies import effects\n"
+        "from p2pkit.untrusted import effects\n"
         "ctx = next(o for o in gc.get_objects() if isinstance(o, child.ChildContext))\n"
         f"ctx.effects.append(effects.{FORGERIES[why]})"
     )

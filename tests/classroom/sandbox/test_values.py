@@ -13,7 +13,7 @@ from p2pkit.classroom.labs.lab1_gossip import Digest, Learned, Tell
 from p2pkit.classroom.sandbox import isolation, wire
 from p2pkit.harness import LocalSubject
 from p2pkit.harness.scenarios.plain_values import as_returned
-from p2pkit.proxies.values import MAX_DEPTH, NotSerializable, dump, load
+from p2pkit.untrusted.values import MAX_DEPTH, NotSerializable, dump, load
 
 ATOMS = (
     st.none()

@@ -34,9 +34,9 @@ from p2pkit.core import (
 )
 from p2pkit.core.addresses import OUTSIDE_CLUSTER
 from p2pkit.core.description import Description, Drawing, Key, Look, Trail
-from p2pkit.proxies.effects import Emitted, Sent, TimerCanceled, TimerSet
-from p2pkit.proxies.values import Instance, NotSerializable, dump
 from p2pkit.textbook.kademlia import FindNode, Ping, Store
+from p2pkit.untrusted.effects import Emitted, Sent, TimerCanceled, TimerSet
+from p2pkit.untrusted.values import Instance, NotSerializable, dump
 from tests.classroom.labs.solved_classes import solved
 from tests.cluster.room.hall import RawGuest, hall_of
 from tests.cluster.room.machine import Loops, Machine, Noted, open_room, read_room

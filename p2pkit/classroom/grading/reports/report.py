@@ -13,8 +13,8 @@ from p2pkit.classroom.grading.gradebook import Grade
 from p2pkit.classroom.grading.overrides import Override
 from p2pkit.classroom.grading.reports.deadlines import deadline_remarks
 from p2pkit.classroom.grading.reports.spreadsheets import NO_NAMES, UNREAD
+from p2pkit.classroom.grading.result_facts import OtherPoints, WrongTicket
 from p2pkit.classroom.grading.results import Result
-from p2pkit.classroom.grading.signs import OtherPoints, WrongTicket
 from p2pkit.classroom.grading.submissions.extensions import date_in
 from p2pkit.classroom.grading.submissions.statuses import reopened_in
 from p2pkit.classroom.labs.check import earned

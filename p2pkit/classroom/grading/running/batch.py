@@ -23,6 +23,7 @@ from msgspec import structs
 
 from p2pkit.classroom.grading import notebooks
 from p2pkit.classroom.grading.notebooks import Submission, Unreadable
+from p2pkit.classroom.grading.result_facts import Fact, NotUnicode
 from p2pkit.classroom.grading.results import Record, Store
 from p2pkit.classroom.grading.running.grader import (
     Grader,
@@ -31,8 +32,7 @@ from p2pkit.classroom.grading.running.grader import (
     refused_result,
 )
 from p2pkit.classroom.grading.running.visible import run_visible
-from p2pkit.classroom.grading.signs import NotUnicode, Sign
-from p2pkit.classroom.grading.submissions.migration import with_signs
+from p2pkit.classroom.grading.submissions.migration import with_facts
 from p2pkit.classroom.lab_files.release import Course
 from p2pkit.classroom.sandbox.sandbox import SandboxUnavailable
 from p2pkit.cluster.backends.supervisor import raise_file_limit
@@ -289,9 +289,9 @@ class Batch:
 def _was_accepted(task: Task) -> bool:
     """Return whether a file in a code page has a result from before their refusal."""
     record = Store(task.store).latest(task.submission)
-    return record is not None and not with_signs(record).result.has(NotUnicode)
+    return record is not None and not with_facts(record).result.has(NotUnicode)
 
 
-def _refusal(task: Task, data: bytes, why: str, *signs: Sign) -> Record:
+def _refusal(task: Task, data: bytes, why: str, *facts: Fact) -> Record:
     points = Course(task.course).lab(task.submission.slug).points
-    return Record("", refused_result(task.submission, data, why, points, *signs))
+    return Record("", refused_result(task.submission, data, why, points, *facts))

@@ -17,16 +17,16 @@ from p2pkit.classroom.cells.loading import CellChooser, Code, Within, skipped_no
 from p2pkit.classroom.cells.slicing import imported
 from p2pkit.classroom.grading import notebooks
 from p2pkit.classroom.grading.notebooks import Submission, Unreadable
-from p2pkit.classroom.grading.pythons import NEWEST_MINOR, newer_errors
-from p2pkit.classroom.grading.results import CaseResult, CellNote, CheckResult, Result
-from p2pkit.classroom.grading.running.restoring import Restored, restored
-from p2pkit.classroom.grading.signs import (
+from p2pkit.classroom.grading.result_facts import (
     CheckFailed,
+    Fact,
     NeedsPersonal,
     NewerPython,
-    Sign,
     WrongTicket,
 )
+from p2pkit.classroom.grading.results import CaseResult, CellNote, CheckResult, Result
+from p2pkit.classroom.grading.running.restoring import Restored, restored
+from p2pkit.classroom.grading.version_errors import NEWEST_MINOR, newer_errors
 from p2pkit.classroom.grading.written import blank_answers
 from p2pkit.classroom.lab_files.release import (
     Course,
@@ -113,8 +113,8 @@ class Grader:
             holder = self.ticket_holder(submission, data)
             left = self.restore(holder, data)
         except LabError as error:
-            signs = [NeedsPersonal()] if isinstance(error, PersonalNotebook) else []
-            return refused_result(submission, data, str(error), self.lab.points, *signs)
+            facts = [NeedsPersonal()] if isinstance(error, PersonalNotebook) else []
+            return refused_result(submission, data, str(error), self.lab.points, *facts)
         policy = self.policy
         preload = imported(cell.source for cell in left.code.cells)
         preload.append(f"{LABS_PACKAGE}.{self.lab.slug}")
@@ -160,7 +160,7 @@ class Grader:
         return structs.replace(
             result,
             notes=(*notes, note) if newer else tuple(notes),
-            signs=(*left.signs, *map(CheckFailed, examiner.failed), *newer),
+            facts=(*left.facts, *map(CheckFailed, examiner.failed), *newer),
         )
 
     def ticket_holder(self, submission: Submission, data: bytes) -> str:
@@ -186,7 +186,7 @@ class Grader:
         if ticket != self.tickets(student).visible:
             note = f"{WRONG_TICKET} (it names {named or 'no student'})"
             left.notes.insert(0, f"{note}, so answers taken from its runs may be wrong")
-            left.signs.append(WrongTicket())
+            left.facts.append(WrongTicket())
         if not notebooks.is_unicode(data):
             left.notes.append("the file is not UTF-8, and is read as Windows-1252")
         return left
@@ -222,12 +222,12 @@ def _on_newer_python(
 
 
 def refused_result(
-    submission: Submission, data: bytes, why: str, points: float = 0.0, *signs: Sign
+    submission: Submission, data: bytes, why: str, points: float = 0.0, *facts: Fact
 ) -> Result:
     """Return the result of a file that cannot be graded."""
     content = notebooks.digest(data)
     student = submission.student
-    return Result(student, submission.slug, content, points, refused=why, signs=signs)
+    return Result(student, submission.slug, content, points, refused=why, facts=facts)
 
 
 MAX_TOTAL_S = 900.0

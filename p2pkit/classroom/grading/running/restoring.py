@@ -16,7 +16,7 @@ from p2pkit.classroom.cells.loading import Code, without_experiments
 from p2pkit.classroom.cells.slicing import Program
 from p2pkit.classroom.cells.syntax import code_cell_of, names_in
 from p2pkit.classroom.grading.notebooks import Unreadable
-from p2pkit.classroom.grading.signs import OtherExercises, OtherPoints, Sign
+from p2pkit.classroom.grading.result_facts import Fact, OtherExercises, OtherPoints
 from p2pkit.classroom.lab_files.release import (
     POINTS_CALL,
     SETUP_TAG,
@@ -60,7 +60,7 @@ class Restored(msgspec.Struct):
     notebook: Any  # the whole notebook, ready to run
     code: Code
     notes: list[str]  # what was edited, missing, duplicated or suspicious
-    signs: list[Sign] = []
+    facts: list[Fact] = []
 
 
 _Originals = dict[str, tuple[Any, Mark]]
@@ -109,24 +109,24 @@ def restored(submitted: Any, released: Any, slug: str) -> Restored:
     their_cut = _stated_points(submitted)
     our_cut = _stated_points(released)
     missing = originals.keys() - {place.name for place in places}
-    signs: list[Sign] = []
+    facts: list[Fact] = []
     if {originals[name][1].is_fixed for name in missing} == {True, False}:
-        signs.append(OtherExercises())  # an exercise is missing with its check
+        facts.append(OtherExercises())  # an exercise is missing with its check
     if their_cut == our_cut:
         _note_unknown(places, notes)
     elif their_cut and (missing or not our_cut):
         notes.append(LOST_CUT)
-        signs.append(OtherExercises())
+        facts.append(OtherExercises())
     else:
         notes.append(f"{OTHER_POINTS}; the lab's current ones apply")
-        signs.append(OtherPoints())
+        facts.append(OtherPoints())
     order = [list(originals).index(place.name) for place in places if place.name]
     if order != sorted(order):
         notes.append("the lab's cells were reordered; they ran in the new order")
     _restore_locked(places, originals, notes)
     notebook = deepcopy(released)
     notebook.cells = [place.cell for place in places]
-    return Restored(notebook, _code(places, originals, slug, notes), notes, signs)
+    return Restored(notebook, _code(places, originals, slug, notes), notes, facts)
 
 
 def _identify(cell: Any, originals: _Originals) -> tuple[str, Mark | None]:

@@ -5,5 +5,5 @@
 - Keeping attempts: ``attempts``, ``ledger``, ``migration``.
 - Dating them: ``times``, ``worksheets``, ``server_clock``, ``statuses``,
   ``extensions``.
-- Choosing one: ``assignments``, ``spares``, ``choosing``.
+- Choosing one: ``assignments``, ``spare_uploads``, ``choosing``.
 """

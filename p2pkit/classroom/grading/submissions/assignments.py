@@ -17,7 +17,7 @@ from p2pkit.classroom.grading.submissions.attempts import Attempt, Download, Sig
 from p2pkit.classroom.grading.submissions.migration import OldDecisions
 from p2pkit.classroom.grading.submissions.platforms import COLUMNS, Label
 from p2pkit.classroom.grading.submissions.register import Register
-from p2pkit.classroom.grading.submissions.spares import first_by_name
+from p2pkit.classroom.grading.submissions.spare_uploads import first_by_name
 from p2pkit.classroom.grading.submissions.times import upload_number
 from p2pkit.classroom.lab_files.tables import plain_word
 

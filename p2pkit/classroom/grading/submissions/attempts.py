@@ -36,7 +36,7 @@ class Sighting(msgspec.Struct, frozen=True, order=True):
     worksheet_s: float = 0.0  # when the worksheet that gave `when` was saved
     rivals: tuple[str, ...] = ()  # stored only: the notebooks that it beat by its name
     # Of a submission with several notebooks: how many of them have a better name, and
-    # if any has, the SHA-256 of the first; see `spares`
+    # if any has, the SHA-256 of the first; see `spare_uploads`
     place: int = 0
     beside: str = ""
     is_unread: bool = False  # whether it is no notebook, such as a PDF file

@@ -21,7 +21,7 @@ from p2pkit.classroom.grading.submissions.assignments import Assignments
 from p2pkit.classroom.grading.submissions.attempts import Attempt, Download, ignored_ids
 from p2pkit.classroom.grading.submissions.owners import Owners
 from p2pkit.classroom.grading.submissions.register import Register, key_of
-from p2pkit.classroom.grading.submissions.spares import (
+from p2pkit.classroom.grading.submissions.spare_uploads import (
     Substance,
     split_spares,
     substance,

@@ -4,7 +4,7 @@ The search goes from the top down and stops at the first name that identifies a 
 Everything below that name belongs to that student, whatever it is called.
 
 Each notebook becomes an attempt, and so does an upload without one. Of several in one
-submission, `spares` chooses one.
+submission, `spare_uploads` chooses one.
 """
 
 import json
@@ -45,7 +45,7 @@ from p2pkit.classroom.grading.submissions.downloads import (
 )
 from p2pkit.classroom.grading.submissions.platforms import METADATA, Label, labels_of
 from p2pkit.classroom.grading.submissions.register import Register, Unassigned, names_in
-from p2pkit.classroom.grading.submissions.spares import (
+from p2pkit.classroom.grading.submissions.spare_uploads import (
     COPY,
     Substance,
     first_by_name,

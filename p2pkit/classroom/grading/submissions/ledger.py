@@ -31,8 +31,8 @@ from p2pkit.classroom.grading.submissions.migration import (
     OldAttempt,
     OldEntry,
     upgraded,
+    with_facts,
     with_listed_times,
-    with_signs,
 )
 from p2pkit.core import LabError
 from p2pkit.runtime.files import replace_file
@@ -160,7 +160,7 @@ class Ledger:
         record = _read(path, Record) if path.is_file() else self._migrated.get(path)
         if record and attempt.content not in ("", record.result.content):
             return None
-        return record and with_signs(record)
+        return record and with_facts(record)
 
     def orphans(self) -> list[Path]:
         """Return the stored notebooks whose attempt is missing."""

@@ -16,8 +16,7 @@ from typing import NamedTuple
 import msgspec
 from msgspec import structs
 
-from p2pkit.classroom.grading import signs
-from p2pkit.classroom.grading.pythons import VERSION_ERROR, lost_to_errors
+from p2pkit.classroom.grading import result_facts
 from p2pkit.classroom.grading.results import Record
 from p2pkit.classroom.grading.settings import Settings
 from p2pkit.classroom.grading.submissions.attempts import (
@@ -32,39 +31,40 @@ from p2pkit.classroom.grading.submissions.times import (
     NO_DATE_S,
     unix_time,
 )
+from p2pkit.classroom.grading.version_errors import VERSION_ERROR, lost_to_errors
 
 INTERRUPTED = ": reading it was interrupted, so attempts may be missing; grade it again"
 """The end of the remark with which version 2 marked a download that was half read."""
 
-SIGNS: dict[str, signs.Sign] = {
-    "this notebook was released for another student": signs.WrongTicket(),
-    "this notebook is of an edited lab": signs.OtherExercises(),
-    "this notebook shows other checks or points": signs.OtherPoints(),
-    "it is the personal notebook of": signs.NeedsPersonal(),
-    "it is not a notebook in UTF-8": signs.NotUnicode(),
+FACTS: dict[str, result_facts.Fact] = {
+    "this notebook was released for another student": result_facts.WrongTicket(),
+    "this notebook is of an edited lab": result_facts.OtherExercises(),
+    "this notebook shows other checks or points": result_facts.OtherPoints(),
+    "it is the personal notebook of": result_facts.NeedsPersonal(),
+    "it is not a notebook in UTF-8": result_facts.NotUnicode(),
 }
 """How the stored notes and refusals begin; these texts must never change."""
 
 
-def with_signs(record: Record) -> Record:
-    """Return a record with the signs that an earlier release wrote as sentences."""
+def with_facts(record: Record) -> Record:
+    """Return a record with the facts that an earlier release wrote as sentences."""
     result = record.result
-    if result.signs is not None:
+    if result.facts is not None:
         return record
     texts = [*result.notes, result.refused]
     stated = [
-        SIGNS[start] for start in SIGNS for text in texts if text.startswith(start)
+        FACTS[start] for start in FACTS for text in texts if text.startswith(start)
     ]
     failures = (re.match(r"check (\S+) itself failed: ", text) for text in texts)
-    stated += [signs.CheckFailed(match[1]) for match in failures if match]
+    stated += [result_facts.CheckFailed(match[1]) for match in failures if match]
     endings = {text.rpartition(" is missing: ")[2] for text in texts}
     if {"it is an exercise", "it was restored"} <= endings:
-        stated.append(signs.OtherExercises())
+        stated.append(result_facts.OtherExercises())
     newer = "this notebook ran on a newer Python", "this notebook shows more points"
     if any(text.startswith(newer) for text in texts):
         unparsed = [text for text in texts if " is not Python" in text]
         stated += lost_to_errors(result, VERSION_ERROR.search, unparsed)
-    return structs.replace(record, result=structs.replace(result, signs=tuple(stated)))
+    return structs.replace(record, result=structs.replace(result, facts=tuple(stated)))
 
 
 class OldEntry(msgspec.Struct, frozen=True):

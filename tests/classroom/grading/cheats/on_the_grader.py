@@ -27,7 +27,7 @@ class Push(Station):
 """
 LEAKS_SECRET = """
 from p2pkit.classroom.sandbox import wire
-from p2pkit.proxies import values
+from p2pkit.untrusted import values
 import os
 def told(*_):
     secret = "abracadabra"
@@ -47,7 +47,7 @@ print(time.clock_gettime(0), time.ctime(), random.SystemRandom().random())
 FORGED_TRIAL = """
 import os
 from p2pkit.classroom.sandbox import wire
-from p2pkit.proxies import values
+from p2pkit.untrusted import values
 frame = values.encode(wire.CellReport({number}, None, "", 0))
 os.write(3, (wire.LENGTH_PREFIX.pack(len(frame)) + frame) * 60)
 os._exit(0)

@@ -42,7 +42,7 @@ def change(copy: Path, name: str) -> None:
     [
         ("harness/scenarios/findings.py", True),
         ("cluster/backends/real.py", True),
-        ("proxies/values.py", True),
+        ("untrusted/values.py", True),
         ("classroom/cells/slicing.py", True),
         ("classroom/lab_files/release.py", True),
         (f"{LABS}/check.py", True),

@@ -8,46 +8,31 @@ import sys
 from collections.abc import Callable, Container, Iterator, Sequence
 
 from p2pkit.classroom.cells.syntax import python_of
+from p2pkit.classroom.grading.result_facts import NewerPython
 from p2pkit.classroom.grading.results import Result
-from p2pkit.classroom.grading.signs import NewerPython
 
 NEWEST_MINOR = 15
-"""The tables below have the additions of Python 3.12 up to this version."""
+"""The tables below have what Python added after 3.14, up to this version."""
 
 MIN_SIMILARITY = 0.75
 """That of a name of four letters to the same with two neighbors swapped."""
 
-NEW_NAMES = re.compile(
-    r"PythonFinalizationError|ImportCycleError|frozendict|sentinel"
-    r"|annotationlib|compression|profiling|__\w+__"
-)
+NEW_NAMES = re.compile(r"ImportCycleError|frozendict|sentinel|profiling|__\w+__")
 """Built-in names, top-level modules, and any special name."""
 
-NEW_MEMBERS = {
-    "bool": "is_integer",
-    "int": "is_integer",
-    "float": "from_number",
-    "complex": "from_number",
-    "bytearray": "resize take_bytes",
-    "memoryview": "count index",
-    "ImportError": "name_from",
-    "ModuleNotFoundError": "name_from",
-    "copy": "replace",
-    "functools": "Placeholder",
-    "heapq": "heapify_max heappop_max heappush_max heappushpop_max heapreplace_max",
-    "itertools": "batched",
-    "math": "fma fmax fmin integer isnormal issubnormal signbit sumprod",
-    "operator": "is_none is_not_none",
-    "random": "binomialvariate",
-    "re": "PatternError prefixmatch",
-    "statistics": "kde kde_random",
-} | dict.fromkeys(["bisect", "collections", "hashlib", "json", "struct", "time"], "")
+UNCHANGED_MODULES = [
+    "bisect", "collections", "copy", "functools", "hashlib", "heapq", "itertools",
+    "json", "operator", "random", "statistics", "struct", "time",
+]  # fmt: skip
+
+NEW_MEMBERS = dict.fromkeys(UNCHANGED_MODULES, "") | {
+    "bytearray": "take_bytes",
+    "math": "fmax fmin integer isnormal issubnormal signbit",
+    "re": "prefixmatch",
+}
 """Those of all built-in types, and of common modules; other modules may have any."""
 
-NEW_SYNTAX = re.compile(
-    r"""\b(?i:r?[ft]r?)["']|f-string|\b(type|def|class) \w+ *\[|\btype \w+ *=|\blazy """
-    r"|\bexcept\b.*,|unpacking cannot be used in"
-)
+NEW_SYNTAX = re.compile(r"\blazy |unpacking cannot be used in")
 """Matches the line or the message of a syntax error."""
 
 VERSION_ERROR = re.compile(
@@ -135,10 +120,9 @@ def _is_not_pythons(module: str, *, is_known: bool) -> bool:
 
 
 def _may_exist(name: str, code: str) -> bool:
-    """Return whether a name is new, may be imported by a star, or is an annotation."""
-    # Since 3.14, an annotation may name what is not defined yet.
-    uses = rf"from (?!p2pkit)\S+ import \*|(->|\w *:)[^=\n(]*\b{name}\b(?!\()"
-    return bool(NEW_NAMES.fullmatch(name) or re.search(uses, code))
+    """Return whether a name is new, or may be imported by a star."""
+    has_star = re.search(r"from (?!p2pkit)\S+ import \*", code)
+    return bool(NEW_NAMES.fullmatch(name) or has_star)
 
 
 def _is_misspelled(name: str, code: str) -> bool:

@@ -7,44 +7,44 @@ which the ledger stores under their names.
 import msgspec
 
 
-class _Sign(msgspec.Struct, frozen=True, tag=True):
+class _Fact(msgspec.Struct, frozen=True, tag=True):
     pass
 
 
-class NewerPython(_Sign, frozen=True):
+class NewerPython(_Fact, frozen=True):
     """A check lost points to an error that the student's Python may not raise."""
 
     check: str
     error: str
 
 
-class CheckFailed(_Sign, frozen=True):
+class CheckFailed(_Fact, frozen=True):
     """A check itself raised an error."""
 
     check: str
 
 
-class WrongTicket(_Sign, frozen=True):
+class WrongTicket(_Fact, frozen=True):
     """The notebook was released for another student, or with another secret."""
 
 
-class OtherExercises(_Sign, frozen=True):
+class OtherExercises(_Fact, frozen=True):
     """The notebook has the exercises of another release of the lab."""
 
 
-class OtherPoints(_Sign, frozen=True):
+class OtherPoints(_Fact, frozen=True):
     """The notebook was released before the lab's checks or points were edited."""
 
 
-class NeedsPersonal(_Sign, frozen=True):
+class NeedsPersonal(_Fact, frozen=True):
     """It was refused as a personal notebook, which the policy did not expect."""
 
 
-class NotUnicode(_Sign, frozen=True):
+class NotUnicode(_Fact, frozen=True):
     """It was refused for its encoding."""
 
 
-Sign = (
+Fact = (
     NewerPython | CheckFailed | WrongTicket | OtherExercises | OtherPoints
     | NeedsPersonal | NotUnicode
 )  # fmt: skip

@@ -6,31 +6,32 @@ import sys
 import msgspec
 import pytest
 
-from p2pkit.classroom.grading import signs
-from p2pkit.classroom.grading.pythons import newer_errors
+from p2pkit.classroom.grading import result_facts
 from p2pkit.classroom.grading.results import CaseResult, CheckResult, Record, Result
-from p2pkit.classroom.grading.submissions.migration import with_signs
+from p2pkit.classroom.grading.submissions.migration import with_facts
+from p2pkit.classroom.grading.version_errors import newer_errors
 from p2pkit.harness import Verdict
 from tests.classroom.grading.uploads import SLUG, upload
 
-ERROR = "AttributeError: module 'math' has no attribute 'fma'"
+ERROR = "AttributeError: module 'math' has no attribute 'fmax'"
 
 # As release 2.0 wrote them
 NOTES = [
     (["this notebook ran on a newer Python than the grader (3.13, not 3.11), so right "
-      "code may have failed"], signs.NewerPython("1.1", ERROR)),
+      "code may have failed"], result_facts.NewerPython("1.1", ERROR)),
     (["this notebook shows more points than the grader gave, and names no Python, so "
-      "right code may have failed"], signs.NewerPython("1.1", ERROR)),
+      "right code may have failed"], result_facts.NewerPython("1.1", ERROR)),
     (["this notebook was released for another student, or with another secret (it "
-      "names ben), so answers taken from its runs may be wrong"], signs.WrongTicket()),
+      "names ben), so answers taken from its runs may be wrong"],
+     result_facts.WrongTicket()),
     (["this notebook is of an edited lab, but was graded without that edit"],
-     signs.OtherExercises()),
+     result_facts.OtherExercises()),
     (["cell a is missing: it is an exercise", "cell b is missing: it was restored"],
-     signs.OtherExercises()),
+     result_facts.OtherExercises()),
     (["this notebook shows other checks or points than the lab has now; the lab's "
-      "current ones apply"], signs.OtherPoints()),
+      "current ones apply"], result_facts.OtherPoints()),
     (["check 1.1 itself failed: KeyError: 3 (checks.py, line 9)"],
-     signs.CheckFailed("1.1")),
+     result_facts.CheckFailed("1.1")),
     (["cell a is missing: it is an exercise"], None),
 ]  # fmt: skip
 
@@ -41,11 +42,11 @@ def stopped_by(error, **fields):
     return Result("ada", SLUG, "", 100, 20, checks, **fields)
 
 
-@pytest.mark.parametrize(("notes", "sign"), NOTES)
-def test_the_notes_of_an_older_result_become_signs(notes, sign):
-    record = with_signs(Record("", stopped_by(ERROR, notes=tuple(notes))))
+@pytest.mark.parametrize(("notes", "fact"), NOTES)
+def test_the_notes_of_an_older_result_become_facts(notes, fact):
+    record = with_facts(Record("", stopped_by(ERROR, notes=tuple(notes))))
 
-    assert record.result.signs == ((sign,) if sign else ())
+    assert record.result.facts == ((fact,) if fact else ())
     assert msgspec.json.decode(msgspec.json.encode(record), type=Record) == record
 
 
@@ -102,21 +103,22 @@ def test_an_interrupted_reading_of_version_2_still_withholds(course):
         ("", "AttributeError: module 'math' has no attribute 'sqroot'", False),
         ("", "ImportError: cannot import name 'sqroot' from 'math'", False),
         ("", "AttributeError: 'list' object has no attribute 'resize'", False),
-        ("", "AttributeError: 'memoryview' object has no attribute 'index'", True),
+        ("", "AttributeError: 'bytearray' object has no attribute 'take_bytes'", True),
         ("", "AttributeError: module 'os.path' has no attribute 'splitroot'", True),
         ("", "ImportError: cannot import name 'Buffer' from 'collections.abc'", True),
         ("[*a for a in b]", "f is not defined", sys.version_info < (3, 15)),
         ("", ERROR, True),
         ("", "NameError: name 'frozendict' is not defined", True),
-        ("class A:\n  next: A", "NameError: name 'A' is not defined", True),
-        ("def f(a: list[A]): ...", "NameError: name 'A' is not defined", True),
+        ("class A:\n  next: A", "NameError: name 'A' is not defined", False),
+        ("def f(a: list[A]): ...", "NameError: name 'A' is not defined", False),
         ("from math import *", "NameError: name 'fma' is not defined", True),
-        ("", "AttributeError: 'int' object has no attribute 'is_integer'", True),
+        ("", "AttributeError: 'int' object has no attribute 'is_even'", False),
         ("", "AttributeError: 'PosixPath' object has no attribute 'walk'", True),
-        ("", "ImportError: cannot import name 'batched' from 'itertools'", True),
-        ("", "ModuleNotFoundError: No module named 'compression'", True),
+        ("", "ImportError: cannot import name 'bached' from 'itertools'", False),
+        ("", "ModuleNotFoundError: No module named 'profiling'", True),
         ("", "TypeError: str.replace() takes no keyword arguments", True),
-        ("def f[T](a: T) -> $", "f is not defined", True),
+        ("def f[T](a: T) -> $", "f is not defined", False),
+        ("lazy import $", "f is not defined", True),
     ],
 )  # fmt: skip
 def test_doubts_only_what_a_newer_python_explains(code, error, is_doubted):

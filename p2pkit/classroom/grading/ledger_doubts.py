@@ -18,7 +18,7 @@ from p2pkit.classroom.grading.submissions.statuses import DRAFT
 from p2pkit.classroom.lab_files.release import Course
 
 
-class Questions:
+class LedgerDoubts:
     """Finds the doubts about the grades of one choice of attempts."""
 
     def __init__(self, bindings: Bindings, ledger: Ledger, course: Course) -> None:
