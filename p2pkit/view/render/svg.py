@@ -129,6 +129,7 @@ class Drawing:
             self.badges = {}  # they would hide the route
         usual = self._usual_radius(count)
         self.radii = {dot.name: usual * dot.size for dot in picture.dots}
+        self._shapes = {dot.name: dot.shape for dot in picture.dots}
         self.reaches = self.radii | {
             name: decorations.reach(x, self.radii[name]) for name, x in looks.items()
         }
@@ -217,8 +218,7 @@ class Drawing:
 
     def has_room_for_badge(self, name: str) -> bool:
         """Return whether a node's badge leaves its color visible."""
-        shape = next(dot.shape for dot in self.picture.dots if dot.name == name)
-        is_pointed = shape in ("triangle", "triangleDown", "star")
+        is_pointed = self._shapes[name] in ("triangle", "triangleDown", "star")
         width = self.radii[name] * (1 if is_pointed else 2)
         return CHAR_WIDTH * len(self.badges[name]) + 4 <= width
 

@@ -157,3 +157,14 @@ def test_still_of_an_action_marks_its_key():
         ring.advance(3)
 
         ring.wait_until(lambda _: key in texts(view.still()), 5)
+
+
+def test_a_pointed_node_has_less_room_for_its_badge(kademlia):
+    picture = still(kademlia, layout="circle").picture
+    first, second, *others = picture.dots
+    dots = first._replace(shape="dot"), second._replace(shape="star"), *others
+    drawing = Drawing(picture._replace(dots=dots))
+    drawing.badges = {first.name: "42", second.name: "42"}
+
+    assert drawing.has_room_for_badge(first.name)
+    assert not drawing.has_room_for_badge(second.name)
