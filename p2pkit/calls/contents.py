@@ -1,6 +1,7 @@
 """What logged messages hold, so that they can be compared with a call's result."""
 
-from collections.abc import Iterator
+from collections import defaultdict
+from collections.abc import Iterable, Iterator
 from functools import cache
 
 from msgspec import Struct
@@ -16,6 +17,12 @@ SAMPLE = slice(-160, -128)
 
 MIN_PART_BYTES = 3
 """A shorter text, such as "no", could occur inside a result by chance."""
+
+MAX_SCANS = 100
+"""For more pieces than this, slicing a result is faster than scanning it for each."""
+
+MAX_SLICE_BYTES = 16
+"""Slices of this size seldom repeat, and longer ones would cost more for each piece."""
 
 
 class Contents:
@@ -82,28 +89,47 @@ class Contents:
         return is_empty and not (self.news(message) or any(x is True for x in fields))
 
 
-class Parts:
-    """Finds the texts and numbers of a result, and the pieces of its texts."""
+def parts_of(result: object, values: Iterable[bytes | float]) -> set[bytes | float]:
+    """Return those of the values that are in a result, or are pieces of its texts."""
+    own = list(values_in(result))
+    text = b"\0".join(value for value in own if isinstance(value, bytes))
+    distinct = dict.fromkeys(values)
+    parts = distinct.keys() & own
+    by_slice_size = defaultdict[int, list[bytes]](list)
+    for value in distinct:
+        if isinstance(value, bytes) and len(value) >= MIN_PART_BYTES:
+            by_slice_size[min((len(value) + 1) // 2, MAX_SLICE_BYTES)].append(value)
+    for size, group in by_slice_size.items():
+        pieces = [piece for piece in group if piece not in parts]
+        if len(pieces) <= MAX_SCANS:
+            parts.update(piece for piece in pieces if piece in text)
+        else:
+            parts.update(_find_by_slices(text, pieces, size))
+    return parts
 
-    def __init__(self, result: object) -> None:
-        values = list(values_in(result))
-        self._values = set(values)
-        self._text = b"\0".join(value for value in values if isinstance(value, bytes))
-        self._position = 0  # blocks mostly come in order, so a search starts here
 
-    def among(self, values: set[bytes | float]) -> frozenset[bytes | float]:
-        """Return those of the values that are in the result."""
-        return frozenset(x for x in values if x in self._values or self._is_piece(x))
+def _find_by_slices(text: bytes, pieces: list[bytes], size: int) -> Iterator[bytes]:
+    """Yield the pieces that occur in a text, mostly without a scan for each.
 
-    def _is_piece(self, value: bytes | float) -> bool:
-        if not isinstance(value, bytes) or len(value) < MIN_PART_BYTES:
-            return False
-        position = self._text.find(value, self._position)
-        if position < 0:
-            position = self._text.find(value, 0, self._position + len(value))
-        if position >= 0:
-            self._position = position
-        return position >= 0
+    Cut the text into slices of `size` bytes: a piece that occurs covers a whole one.
+    """
+    wanted = {piece[n : n + size] for piece in pieces for n in range(size)}
+    starts = {
+        cut: start
+        for start in range(0, len(text), size)
+        if (cut := text[start : start + size]) in wanted
+    }
+    position = 0  # blocks mostly come in order, so a scan starts at the latest one
+    for piece in pieces:
+        cuts = enumerate(piece[n : n + size] for n in range(size))
+        places = [starts[cut] - n for n, cut in cuts if cut in starts]
+        if any(text.startswith(piece, place) for place in places):
+            yield piece
+        elif places and (place := text.find(piece, position)) >= 0:
+            position = place
+            yield piece
+        elif places and text.find(piece, 0, position + len(piece)) >= 0:
+            yield piece
 
 
 def values_in(value: object) -> Iterator[bytes | float]:

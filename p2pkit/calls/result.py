@@ -9,12 +9,14 @@ One rule serves the sentence, the green route and the table of calls. The result
 Else its source is unknown. ``result_sources.py`` follows an answer back through relays.
 """
 
+from collections import defaultdict
+from itertools import chain
 from typing import TYPE_CHECKING
 
 from msgspec import Struct
 
 from p2pkit.calls.call_log import CallLog
-from p2pkit.calls.contents import Contents, Parts
+from p2pkit.calls.contents import Contents, parts_of
 from p2pkit.calls.joined_log import LoggedMessage, cause_of
 from p2pkit.calls.result_sources import ResultSources, has_arrived_before
 from p2pkit.calls.summary import CallMessage, CallSummary
@@ -195,20 +197,16 @@ class Result:
         value = self._value
         if self._operation.is_action:
             return []
-        whole = Parts(value)
-        parts = {x: whole.among(self._contents.values(x)) for x in answers}
+        values = {answer: self._contents.values(answer) for answer in answers}
+        in_result = parts_of(value, chain.from_iterable(values.values()))
+        parts = {answer: frozenset(values[answer] & in_result) for answer in answers}
         if not any(parts[x] & self._contents.news(x) for x in answers):
             return []
         if isinstance(value, list | set | frozenset) and answers[0].sent.is_useful:
             return [answer for answer in answers if parts[answer]]
         # A miss may share a name or a version with the answer that has more.
-        sizes = set(map(len, parts.values()))
-        larger = {n: {x for x in parts.values() if len(x) > n} for n in sizes}
-        holders = [
-            answer
-            for answer, shared in parts.items()
-            if not any(shared < more for more in larger[len(shared)])
-        ]
+        largest = _without_subsets(set(parts.values()))
+        holders = [answer for answer in answers if parts[answer] in largest]
         # Blocks are a result only once the last has come, so that one counts first.
         is_joined = (
             isinstance(value, str | bytes) and parts[holders[0]] != parts[holders[-1]]
@@ -234,11 +232,17 @@ class Result:
         """Return whether no other peer had answered as the last did, but for numbers.
 
         If one had, the caller may have run out of peers, or added up their answers.
+        Zeros add nothing, and a caller that returns the last peer has chosen it.
         """
         *earlier, final = answers
         if not self._contents.fields(final):  # among acknowledgments, only order counts
             return True
-        others = (answer for answer in earlier if answer.source != final.source)
+        request = self._contents.requests[final]
+        if request and repr(request.sent.peer) == repr(self._value):
+            return True
+        others = [answer for answer in earlier if answer.source != final.source]
+        if any(self._contents.news(final)):
+            others = [answer for answer in others if any(self._contents.news(answer))]
         return self._contents.outline(final) not in map(self._contents.outline, others)
 
     def _are_alike(self, answers: Answers) -> bool:
@@ -270,3 +274,17 @@ class Result:
         answered = [sent.parent for sent in forward if sent.role != "lost"]
         is_sequential = len(answered) == len(set(answered))
         return self._by_logged[self._last].hop if is_sequential else None
+
+
+def _without_subsets[T](sets: set[frozenset[T]]) -> set[frozenset[T]]:
+    """Return the sets that are not empty, and that no other one contains."""
+    having = defaultdict[T, list[frozenset[T]]](list)
+    for members in sets:
+        for member in members:
+            having[member].append(members)
+
+    def is_subset(members: frozenset[T]) -> bool:
+        rivals = min((having[member] for member in members), key=len)
+        return any(members < rival for rival in rivals)
+
+    return {members for members in sets if members and not is_subset(members)}

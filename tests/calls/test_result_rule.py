@@ -1,8 +1,12 @@
 """A reply is not taken for the result merely because it came first or last."""
 
+import random
+import time
+
 import pytest
 
 from p2pkit import measure_cost
+from p2pkit.calls.contents import MAX_SCANS, parts_of
 from p2pkit.core import MsgpackCodec, Protocol, Reply, Request
 from p2pkit.core.description import Description
 from tests.calls.summaries import final_report, watched
@@ -13,7 +17,7 @@ class Read(Request, frozen=True):
 
 
 class Entry(Reply, frozen=True):
-    status: str
+    status: str | None
     number: int
 
 
@@ -42,17 +46,30 @@ class Reader(Protocol):
                 return "a node has it"
         return "missing"
 
+    async def price_in_cents(self):
+        for peer in self.contacts:
+            if number := (await self.ask(peer, Read())).number:
+                return 100 * number
+        return None
+
+    async def first_peer_above(self):
+        for peer in self.contacts:
+            if (await self.ask(peer, Read())).number > 50:
+                return peer
+        return None
+
 
 def _newest(entries):
     return max(entries, key=lambda entry: entry.number).status.upper()
 
 
-def call(method, statuses, useful):
-    """Return the finders and `result_hops`; the second peer has the largest number."""
+def call(method, statuses, useful, numbers=(10, 70, 20, 30)):
+    """Return the finders and `result_hops`; a status of "-" is None."""
     kind = type("Reader", (Reader,), {"description": Description(useful=useful)})
     with watched(kind, 5) as cluster:
-        for index, number in enumerate([10, 70, 20, 30], 1):
-            cluster[index].set_up(statuses.split()[index - 1], number)
+        for index, number in enumerate(numbers, 1):
+            status = statuses.split()[index - 1]
+            cluster[index].set_up(None if status == "-" else status, number)
         with measure_cost(cluster):
             getattr(cluster[0], method)()
         summary = final_report(cluster).summary
@@ -91,3 +108,42 @@ def test_a_declaration_that_rejects_misses_decides_among_gathered_replies():
     finders, _ = call("newest_at_once", "no tea no milk", is_hit)
 
     assert sorted(finders) == ["n02", "n04"]
+
+
+@pytest.mark.parametrize("useful", DECLARATIONS)
+def test_replies_of_zero_are_misses_before_a_number_that_is_converted(useful):
+    assert call("price_in_cents", "- - - -", useful, [0, 0, 21, 4]) == (["n03"], 3)
+
+
+@pytest.mark.parametrize("numbers", [(10, 0, 0, 30), (10, 70, 20, 0)])
+def test_a_sum_with_zeros_has_no_source(numbers):
+    assert call("total", "- - - -", None, numbers) == ([], None)
+
+
+@pytest.mark.parametrize("useful", DECLARATIONS)
+def test_a_method_that_returns_the_peer_at_which_it_stopped_leads_there(useful):
+    assert call("first_peer_above", "ok ok ok ok", useful) == (["n02"], 2)
+
+
+@pytest.mark.parametrize("alphabet", [b"ab", b"0123456789abcdef", bytes(range(1, 256))])
+def test_many_pieces_are_found_as_by_a_scan_for_each(alphabet):
+    rng = random.Random(1)
+    text = bytes(rng.choices(alphabet, k=5_000))
+    pieces = []
+    for size in 3, 4, 9, 31, 32, 200:
+        starts = [0, len(text) - size, *rng.sample(range(4_000), MAX_SCANS)]
+        pieces += [text[start : start + size] for start in starts]
+        pieces += [text[start : start + size - 1] + b"b" for start in starts]
+
+    assert parts_of(text, pieces) == {piece for piece in pieces if piece in text}
+
+
+def test_a_long_result_is_not_scanned_for_each_piece_that_it_lacks():
+    rng = random.Random(1)
+    text = rng.randbytes(4_000_000).hex()
+    pieces = [rng.randbytes(16).hex().encode() for _ in range(20_000)]
+    began_s = time.process_time()
+
+    assert not parts_of(text, pieces)
+
+    assert time.process_time() - began_s < 10  # the scans would read 160 GB
