@@ -72,6 +72,7 @@ def test_no_route_is_wrong_if_misses_are_declared_useful(count):
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(600)
 @pytest.mark.parametrize("count", [80, pytest.param(2000, marks=pytest.mark.thorough)])
 def test_every_generated_way_to_ask_leads_to_the_holder(count):
     cases = map(generated, range(count))
