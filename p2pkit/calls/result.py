@@ -207,6 +207,9 @@ class Result:
         # A miss may share a name or a version with the answer that has more.
         largest = _without_subsets(set(parts.values()))
         holders = [answer for answer in answers if parts[answer] in largest]
+        if isinstance(value, int | float) and self._is_in_turn(answers):
+            # A count may equal their numbers by chance; the order is a fact.
+            return answers[-1:] if answers[-1] in holders else holders
         # Blocks are a result only once the last has come, so that one counts first.
         is_joined = (
             isinstance(value, str | bytes) and parts[holders[0]] != parts[holders[-1]]

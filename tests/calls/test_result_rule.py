@@ -33,6 +33,9 @@ class Reader(Protocol):
     async def total(self):
         return sum([(await self.ask(peer, Read())).number for peer in self.contacts])
 
+    async def count(self):
+        return len([await self.ask(peer, Read()) for peer in self.contacts])
+
     async def newest_in_turn(self):
         return _newest([await self.ask(peer, Read()) for peer in self.contacts])
 
@@ -118,6 +121,11 @@ def test_replies_of_zero_are_misses_before_a_number_that_is_converted(useful):
 @pytest.mark.parametrize("numbers", [(10, 0, 0, 30), (10, 70, 20, 0)])
 def test_a_sum_with_zeros_has_no_source(numbers):
     assert call("total", "- - - -", None, numbers) == ([], None)
+
+
+@pytest.mark.parametrize("useful", DECLARATIONS)
+def test_a_count_that_equals_the_replies_numbers_ends_at_the_last_reply(useful):
+    assert call("count", "- - - -", useful, [4, 4, 4, 4]) == (["n04"], 4)
 
 
 @pytest.mark.parametrize("useful", DECLARATIONS)
