@@ -3,8 +3,9 @@
 One rule serves the sentence, the green route and the table of calls. The result is in
 
 1. the answers that hold the returned value, or parts of it;
-2. else the last answer, if the caller asked in turn and stopped at something new;
-3. else the answers that the class declares useful, as with a flood's hits.
+2. else the answer of the peer whose address it returns;
+3. else the last answer, if the caller asked in turn and stopped at something new;
+4. else the answers that the class declares useful, as with a flood's hits.
 
 Else its source is unknown. ``result_sources.py`` follows an answer back through relays.
 """
@@ -161,10 +162,17 @@ class Result:
         """Return those that brought a result which shows nothing of their contents."""
         if self._is_lookup:  # it may have rejected the earlier ones
             return [answer for answer in answers if answer is self._last]
+        if chosen := [*filter(self._is_of_returned_peer, answers)]:
+            return chosen[-1:]
         if self._is_in_turn(answers):
             return answers[-1:] if self._is_last_new(answers) else []
         is_useful = answers[0].sent.is_useful
         return answers if is_useful and self._are_alike(answers) else []
+
+    def _is_of_returned_peer(self, answer: LoggedMessage) -> bool:
+        """Return whether the result is the address to which its request went."""
+        request = self._contents.requests[answer]
+        return bool(request and repr(request.sent.peer) == repr(self._value))
 
     def _with_value(self, answers: Answers) -> Answers:
         """Return those that bring the result in a field; a number may be chance."""
@@ -235,13 +243,10 @@ class Result:
         """Return whether no other peer had answered as the last did, but for numbers.
 
         If one had, the caller may have run out of peers, or added up their answers.
-        Zeros add nothing, and a caller that returns the last peer has chosen it.
+        Zeros add nothing.
         """
         *earlier, final = answers
         if not self._contents.fields(final):  # among acknowledgments, only order counts
-            return True
-        request = self._contents.requests[final]
-        if request and repr(request.sent.peer) == repr(self._value):
             return True
         others = [answer for answer in earlier if answer.source != final.source]
         if any(self._contents.news(final)):

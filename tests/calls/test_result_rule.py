@@ -61,6 +61,15 @@ class Reader(Protocol):
                 return peer
         return None
 
+    async def best_peer_in_turn(self):
+        numbers = {x: (await self.ask(x, Read())).number for x in self.contacts}
+        return max(numbers, key=numbers.get)
+
+    async def best_peer_at_once(self):
+        entries = await self.gather([self.ask(x, Read()) for x in self.contacts])
+        numbers = [entry.number for entry in entries]
+        return self.contacts[numbers.index(max(numbers))]
+
 
 def _newest(entries):
     return max(entries, key=lambda entry: entry.number).status.upper()
@@ -131,6 +140,12 @@ def test_a_count_that_equals_the_replies_numbers_ends_at_the_last_reply(useful):
 @pytest.mark.parametrize("useful", DECLARATIONS)
 def test_a_method_that_returns_the_peer_at_which_it_stopped_leads_there(useful):
     assert call("first_peer_above", "ok ok ok ok", useful) == (["n02"], 2)
+
+
+@pytest.mark.parametrize("useful", DECLARATIONS)
+def test_a_method_that_returns_the_best_of_all_peers_leads_there(useful):
+    assert call("best_peer_in_turn", "ok ok ok ok", useful) == (["n02"], 2)
+    assert call("best_peer_at_once", "ok ok ok ok", useful) == (["n02"], 1)
 
 
 @pytest.mark.parametrize("alphabet", [b"ab", b"0123456789abcdef", bytes(range(1, 256))])
