@@ -112,17 +112,17 @@ class ResultSources:
         route = [self._by_logged[message] for message in self._way_to(start)]
         if not route:
             return route
-        # If the caller asked several at once, none has led it to another.
-        asked = {x.target: x for x in self._summary.forward[::-1] if not x.parent}
-        is_direct = route[-1].source == self._summary.origin and len(asked) > 1
-        if is_direct and self._summary.route == "all" and start.source in asked:
-            return [asked[start.source]]
         # A neighbor's response that is no `Reply` can count as a further step out.
         is_new_class = all(sent.kind != route[-1].kind for sent in route[:-1])
         if len(route) > 2 and is_new_class and route[-3].target == route[-1].target:
             del route[-2:]
         while len(route) > 1 and route[-1].target == route[-2].target:
             route.pop()  # a further exchange brings it no nearer
+        # If the caller asked several at once, none has led it to another.
+        asked = {x.target: x for x in self._summary.forward[::-1] if not x.parent}
+        is_direct = route[-1].source == self._summary.origin and len(asked) > 1
+        if is_direct and self._summary.route == "all" and start.source in asked:
+            return [asked[start.source]]
         return route
 
     def _way_to(self, start: LoggedMessage) -> Way:
@@ -150,7 +150,8 @@ class ResultSources:
         """Return whether a node's request has only delayed its following message."""
         if following in self._returns:
             return answer.source != following.target
-        if self._summary.route != "all" or request.target == following.target:
+        has_led_there = following.target in (request.target, answer.source)
+        if self._summary.route != "all" or has_led_there:
             return False
         peer = repr(following.sent.peer)
         is_named = any(peer in text for text in self._contents.texts(answer).values())

@@ -143,6 +143,11 @@ def test_no_route_runs_past_a_holder_that_asks_a_neighbor(kind, count):
     assert verdicts["wrong"] == 0
 
 
+@pytest.mark.parametrize("seed", [21, 113])
+def test_a_holder_that_notifies_the_caller_keeps_the_route_that_came_first(seed):
+    assert judge_route(seed, Notifying) == "right"
+
+
 @pytest.mark.parametrize(
     ("result", "has_route"), [(None, False), ([], False), (False, False), (1, True)]
 )
