@@ -81,7 +81,8 @@ class ResultSources:
         return [
             message
             for message in inputs
-            if (message.sent.is_useful or not answer.sent.is_useful)
+            if message.source != self._summary.origin  # its own request is no answer
+            and (message.sent.is_useful or not answer.sent.is_useful)
             and self._by_logged[message].role != "wasted"
             and (is_blank(answer) or not is_blank(message))
         ]

@@ -7,7 +7,7 @@ import pytest
 
 from p2pkit import measure_cost
 from p2pkit.calls.contents import MAX_SCANS, parts_of
-from p2pkit.core import MsgpackCodec, Protocol, Reply, Request
+from p2pkit.core import Message, MsgpackCodec, Operation, Protocol, Reply, Request
 from p2pkit.core.description import Description
 from tests.calls.summaries import final_report, watched
 
@@ -146,6 +146,51 @@ def test_a_method_that_returns_the_peer_at_which_it_stopped_leads_there(useful):
 def test_a_method_that_returns_the_best_of_all_peers_leads_there(useful):
     assert call("best_peer_in_turn", "ok ok ok ok", useful) == (["n02"], 2)
     assert call("best_peer_at_once", "ok ok ok ok", useful) == (["n02"], 1)
+
+
+class Seek(Message, frozen=True):
+    origin: tuple[str, int]
+
+
+class Have(Message, frozen=True):
+    pass
+
+
+class Fetcher(Reader):
+    """Passes a query along a line, and reads from the node that reports a hit."""
+
+    codec = MsgpackCodec(Seek, Have, Read, Entry)
+    entry = None
+
+    def receive(self, sender, message):
+        if isinstance(message, Read):
+            return Entry(*self.entry)
+        if isinstance(message, Have):
+            self._holder.finish(sender)
+        elif self.entry:
+            self.ctx.send(message.origin, Have())
+        else:
+            for peer in sorted(set(self.contacts) - {sender}):
+                self.ctx.send(peer, message)
+        return None
+
+    async def fetch(self):
+        self._holder = Operation("search", began_s=self.ctx.now())
+        for peer in self.contacts:
+            self.ctx.send(peer, Seek(self.ctx.me.address))
+        return (await self.ask(await self._holder, Read())).status
+
+
+@pytest.mark.parametrize("useful", DECLARATIONS)
+def test_a_fetch_after_a_hit_keeps_the_querys_route_to_the_holder(useful):
+    kind = type("Fetcher", (Fetcher,), {"description": Description(useful=useful)})
+    with watched(kind, 5, topology=[(0, 1), (1, 2), (2, 3), (0, 4)]) as cluster:
+        cluster[3].set_up("song", 1)
+        cluster[0].fetch()
+        summary = final_report(cluster).summary
+
+    green = [message.target for message in summary.messages if message.leads]
+    assert (green, summary.result_hops) == (["n01", "n02", "n03"], 3)
 
 
 @pytest.mark.parametrize("alphabet", [b"ab", b"0123456789abcdef", bytes(range(1, 256))])
