@@ -178,7 +178,8 @@ def test_marked(cluster_seed):
 """
     )
 
-    result = pytester.runpytest_inprocess("--seeds=2", "-Werror")
+    # Inside this process, pytest would warn that Hypothesis is imported already.
+    result = pytester.runpytest_subprocess("--seeds=2", "-Werror")
 
     result.assert_outcomes(passed=4)
     [line] = [line for line in result.outlines if " overrides " in line]
