@@ -57,7 +57,7 @@ def paths(platform, person, files, first):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", [0, *map(large, range(1, 8))])
+@pytest.mark.parametrize("seed", [0, 2, *map(large, (1, 3, 4, 5, 6, 7))])
 @pytest.mark.parametrize("platform", ID_COLUMNS)
 def test_a_class_with_mishaps_has_no_wrong_number_or_needless_decision(
     tmp_path, monkeypatch, platform, seed

@@ -455,7 +455,7 @@ class Collection:
         is_submission = not is_receipt and (
             label.platform or self.register.knows(label)
         )
-        uploads = files or [*filter(is_archive, [path])]
+        uploads = files or self._own_archives(path)  # they are damaged or empty
         for file in uploads if is_submission else notebooks:
             is_filed = bool(label.platform) or label.entry != file.name
             self._candidates[file.absolute()] = _Candidate(
@@ -469,6 +469,11 @@ class Collection:
                 problem,
                 is_unread=file not in notebooks,
             )
+
+    def _own_archives(self, path: Path) -> list[Path]:
+        """Return the zip files that a submission is, or has at its top."""
+        outer = self._files.entries(path) if is_folder(path) else [path]
+        return [*filter(is_archive, outer)]
 
     def _remark_on_unread(self, path: Path, label: Label, files: list[Path]) -> None:
         """Say why a submission has no notebook, or which of its parts may hide one."""
@@ -492,10 +497,10 @@ class Collection:
             entry = top if top.name == label.entry else top.absolute().parent
             file = entry.parent / METADATA
         elif not file.is_relative_to(top):  # it was in the student's own archive
-            outer = self._files.entries(top) if is_folder(top) else [top]
-            file = next(filter(is_archive, outer), file)
-            if file not in outer:
+            archives = self._own_archives(top)
+            if not archives:
                 return ""
+            file = archives[0]
         return date_text(file.lstat().st_mtime, is_zipped=self._files.is_unpacked(file))
 
     def _name_stem(self, name: str) -> str:
