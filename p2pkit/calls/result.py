@@ -162,17 +162,22 @@ class Result:
         """Return those that brought a result which shows nothing of their contents."""
         if self._is_lookup:  # it may have rejected the earlier ones
             return [answer for answer in answers if answer is self._last]
-        if chosen := [*filter(self._is_of_returned_peer, answers)]:
+        if chosen := self._of_returned_peer(answers):
             return chosen[-1:]
         if self._is_in_turn(answers):
             return answers[-1:] if self._is_last_new(answers) else []
         is_useful = answers[0].sent.is_useful
         return answers if is_useful and self._are_alike(answers) else []
 
-    def _is_of_returned_peer(self, answer: LoggedMessage) -> bool:
-        """Return whether the result is the address to which its request went."""
-        request = self._contents.requests[answer]
-        return bool(request and repr(request.sent.peer) == repr(self._value))
+    def _of_returned_peer(self, answers: Answers) -> Answers:
+        """Return those whose request went to the address that is the result."""
+        text = repr(self._value)
+        return [
+            answer
+            for answer in answers
+            if (request := self._contents.requests[answer])
+            and repr(request.sent.peer) == text
+        ]
 
     def _with_value(self, answers: Answers) -> Answers:
         """Return those that bring the result in a field; a number may be chance."""
