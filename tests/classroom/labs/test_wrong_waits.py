@@ -1,0 +1,92 @@
+"""The report on a wait of the wrong length blames that wait, and nothing else."""
+
+import re
+
+import pytest
+
+from tests.classroom.labs.solutions import COURSE
+from tests.classroom.labs.wrong_waits import (
+    Report,
+    Wait,
+    code_of,
+    false_lines,
+    is_green,
+    reports_on,
+    waits_of,
+)
+
+WAITS = [(slug, name) for slug in COURSE.slugs for name in waits_of(slug)]
+ALL = [(*key, length) for key in WAITS for length in waits_of(key[0])[key[1]].lengths]
+SAMPLE = [(*key, *x) for key in WAITS for x in waits_of(key[0])[key[1]].in_ci.items()]
+
+WAITING = re.compile(r"\.(sleep|after|ask|next_round)\(|config\.\w+_s\b")
+SOLUTION = re.compile(r"### BEGIN SOLUTION(.*?)### END SOLUTION", re.DOTALL)
+
+
+def assert_true_reports(slug, name, length, only=None):
+    wait = waits_of(slug)[name]
+
+    reports = list(reports_on(slug, wait, length, only))
+
+    assert any(report.waits_s for report in reports)
+    assert {x.text: false_lines(wait, x) for x in reports if false_lines(wait, x)} == {}
+    assert all(map(is_green, reports)) == (length in wait.harmless)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("slug", "name", "length", "check_id"), SAMPLE)
+def test_a_sample_of_wrong_waits_gets_true_reports(slug, name, length, check_id):
+    assert_true_reports(slug, name, length, check_id)
+
+
+@pytest.mark.thorough
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize(("slug", "name", "length"), ALL)
+def test_every_wrong_wait_gets_true_reports(slug, name, length):
+    assert_true_reports(slug, name, length)
+
+
+@pytest.mark.parametrize("slug", COURSE.slugs)
+def test_every_wait_of_a_solution_is_listed(slug):
+    listed = {
+        (wait.cell, line.strip())
+        for wait in waits_of(slug).values()
+        for line in wait.old.splitlines()
+    }
+
+    unlisted = [
+        line
+        for cell, code in code_of(slug).items()
+        for line in "".join(SOLUTION.findall(code)).splitlines()
+        if WAITING.search(line)
+        and not any(where == cell and old in line for where, old in listed)
+    ]
+
+    assert unlisted == []
+
+
+WAIT = Wait("", "", "", "", about=["waits"], breaks={"arrives": "it gives up sooner"})
+PACE = "  not met: it waits\n       measured: 2.00 s\n"
+
+
+@pytest.mark.parametrize(
+    ("text", "fault"),
+    [
+        (PACE + "  not met: it counts", "blames a rule that it keeps"),
+        (PACE + "  not examined: it raised", "blames a rule that it keeps"),
+        (PACE + PACE, "repeats the wrong pace"),
+        ("  met: it waits", "ticks a wrong wait"),
+        ("  not met: it waits\n       measured: 3 s", "does not say how long"),
+        ("  not tested: it counts", "leaves a rule untested"),
+    ],
+)
+def test_each_kind_of_false_line_is_recognized(text, fault):
+    [line] = false_lines(WAIT, Report(text, frozenset({(2.0, 1.0)})))
+
+    assert line.startswith(fault)
+
+
+def test_a_true_report_has_no_false_line():
+    text = PACE + "  not tested: it counts\n  met: it asks\n  not met: all arrives"
+
+    assert false_lines(WAIT, Report(text, frozenset({(2.0, 1.0)}))) == []
