@@ -1,16 +1,17 @@
 """Evidence: of the runs that a check makes, its verdict shows the one that failed."""
 
-from collections.abc import Callable, Generator, Iterator, Sequence
+from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from typing import Any
 
-from msgspec.structs import astuple, replace
+from msgspec.structs import asdict, astuple, replace
 
 from p2pkit.core import LabError
 from p2pkit.harness import Finding, OneNode, Run, Verdict
 from p2pkit.harness.scenarios.comparison import seen_in as seen_in
 from p2pkit.harness.scenarios.findings import Witnessed
+from p2pkit.harness.scenarios.message_journal import Entry, gap_line
 from p2pkit.harness.scenarios.playback import Playback
-from p2pkit.harness.scenarios.runner import collect_runs
+from p2pkit.harness.scenarios.runner import LAST_EVENTS, collect_runs
 from p2pkit.harness.scenarios.student_errors import CheckStopped
 
 
@@ -27,6 +28,35 @@ def witnessed(findings: Iterator[object]) -> tuple[Finding, ...]:
             del runs[:-1]  # in the grader, a run holds a process for each node
             with_events.append(seen_in(runs[0], finding) if runs else finding)
     return tuple(with_events)
+
+
+def quoted(
+    run: Run,
+    entries: Sequence[Entry],
+    before: Sequence[str] = (),
+    after: Sequence[str] = (),
+) -> tuple[str, ...]:
+    """Return the last of some messages of a run as a log; a replay begins at them."""
+    shown = list(entries[-LAST_EVENTS:])
+    gap = [gap_line(len(entries) - len(shown))] if len(entries) > len(shown) else []
+    events = *before, *gap, *run._lines(shown, []), *after
+    run._excerpts_s[events] = shown[0].at_s if shown else 0.0
+    return events
+
+
+def with_log(run: Run, finding: Finding, events: tuple[str, ...]) -> Finding:
+    """Attach to a finding the lines of a run that show why it has failed."""
+    fields: dict[str, Any] = {"events": events, "seed": run.scenario.seed}
+    return Witnessed(**asdict(finding) | fields)
+
+
+def seen_among(
+    run: Run, finding: Finding, entries: Iterable[Entry], *before: str
+) -> Finding:
+    """Attach to a failed finding the messages that it is about, and no others."""
+    if finding.holds:
+        return finding
+    return with_log(run, finding, quoted(run, list(entries), before))
 
 
 def with_evidence(verdict: Verdict) -> Verdict:

@@ -204,6 +204,9 @@ class OneNode:
         """
         who = self.neighbors[sender] if isinstance(sender, int) else sender
         self.ctx.log.append(LogEntry(self.ctx.now_s, "heard", message, who))
+        return self._deliver(who, message)
+
+    def _deliver(self, who: Address, message: Any) -> Sent:
         message = self._with_tid(who, message)
         data = encode_hostile(self.codec, message)
         try:
