@@ -2,7 +2,8 @@
 
 A *cell* is one combination of parameters with one seed. ``cells.py`` defines cells and
 their rows, ``workers.py`` runs them, and ``cache.py`` stores them. ``parameters.py``
-reads the table again, for the intervals of ``summary.py`` and ``plot.py``.
+reads the table again, for the intervals of ``summary.py`` and ``plot.py``, and
+``joins.py`` refuses one whose means could mix several sweeps.
 """
 
 import logging

@@ -114,7 +114,7 @@ def advised_by(table, **options):
 def test_a_sorted_file_is_refused_until_it_is_said_to_be_one_sweep():
     table = via_csv(tabulated(0).sort_values("op"))
 
-    with pytest.raises(LabError, match=r"by=\[\] if the table is one sweep"):
+    with pytest.raises(LabError, match=r"by=\[\] to average them"):
         intervals(table)
 
     assert list(intervals(table, by=[]).sort_values("nodes").ms) == [8, 16]
@@ -134,6 +134,8 @@ def test_joined_tables_need_their_label_named(habit, ignore_index, labels, calls
         }
 
     assert advised_by(table) in ("k", ["node", "k"])
+    if habit == "sorted by node":  # this text has blocks of rows, as a label has
+        table = table.drop(columns="node")
     means = intervals(table, by="k").set_index(["k", "nodes"]).messages
 
     assert [means[first, 8], means[second, 16]] == [158, 26]
@@ -299,10 +301,10 @@ def tabulated(base):
     return tabulate(cells, done)
 
 
-@pytest.mark.parametrize("key", ["op", "key", "ms", "speed"])
+@pytest.mark.parametrize("key", ["op", "key", "ms", "is_slow"])
 def test_a_sweep_that_was_sorted_and_renumbered_is_not_taken_for_two(key):
     table = tabulated(0)
-    table["speed"] = np.where(table.ms > 8, "slow", "fast")
+    table["is_slow"] = table.ms > 8
 
     summary = intervals(table.sort_values(key, ignore_index=True))
 
@@ -322,13 +324,15 @@ def test_joined_sweeps_that_were_sorted_and_renumbered_are_refused(labels, key):
 
 
 @pytest.mark.parametrize("rows", [slice(None), slice(1, None)])
-def test_a_label_that_follows_from_a_sweeps_column_joins_nothing(rows):
+def test_an_added_text_is_taken_for_a_label_only_if_its_rows_are_in_blocks(rows):
     table = tabulated(0)[rows]
     labeled = table.assign(kind=table.op.map({"get": "read", "put": "write"}))
+    in_blocks = labeled.sort_values("kind", ignore_index=True, kind="stable")
+    means = pytest.approx(list(intervals(table).ms))
 
-    summary = intervals(labeled.sort_values("kind", ignore_index=True, kind="stable"))
-
-    assert list(summary.ms) == pytest.approx(list(intervals(table).ms))
+    assert list(intervals(labeled).ms) == means
+    assert advised_by(in_blocks) == "kind"
+    assert list(intervals(in_blocks, by=[]).ms) == means
 
 
 def test_joined_halves_of_sweeps_are_kept_apart_by_their_label():
