@@ -255,6 +255,8 @@ class EclipseScene(SwitchableKademlia):
         ),
         tables=DESCRIPTIONS[Kademlia].tables,
         colors=DESCRIPTIONS[Kademlia].colors,
+        useful=DESCRIPTIONS[Kademlia].useful,
+        _narration=DESCRIPTIONS[Kademlia]._narration,
         guide="eclipse-guide",
     )
 
