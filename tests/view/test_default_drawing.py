@@ -8,6 +8,7 @@ import pytest
 from p2pkit import Cluster, still
 from p2pkit.core import Message, MsgpackCodec, Protocol
 from p2pkit.core.description import Description, Drawing, Look, State
+from p2pkit.observe.frames import HUES
 from p2pkit.scenes.director import director
 from p2pkit.scenes.slides import current_scene
 
@@ -155,3 +156,21 @@ def test_own_drawings_and_large_clusters_are_left_as_they_are(monkeypatch):
     monkeypatch.setattr("p2pkit.cluster.telemetry.default_drawing.MAX_NODES", 3)
     with grown() as cluster:
         assert drawn(cluster, "color") == []
+
+
+@pytest.mark.parametrize("has_drawing", [False, True])
+def test_no_category_gets_the_green_of_a_calls_result(has_drawing):
+    class Named(Tree):
+        if has_drawing:
+            description = Description(drawing=Drawing(lambda x: Look(color=x.phase)))
+
+        def set_phase(self, phase):
+            self.phase = phase
+
+    with Cluster(Named, 14, carrier="virtual") as cluster:
+        for index, node in enumerate(cluster):
+            node.set_phase(f"phase {index % 7}")
+        colors = current_scene(cluster.run).legend.colors
+
+    assert len(set(colors.values())) == 7
+    assert HUES["green"] not in colors.values()

@@ -31,16 +31,11 @@ MAX_COMMON_VALUES = 4  # that the legend lists because all nodes have them
 MAX_CHARS = 24  # of a name or a value in the legend
 MAX_BADGE_CHARS = 9
 
-CATEGORY_HUES: tuple[Hue, ...] = (
-    "blue",
-    "orange",
-    "green",
-    "cyan",
-    "pink",
-    "yellow",
-    "red",
-)
+CATEGORY_HUES: tuple[Hue, ...] = ("blue", "orange", "cyan", "pink", "yellow", "red")
+"""Green is left out, because it marks the node that gave a call's result."""
+
 ARROW_HUE: Hue = "purple"
+MAX_CATEGORIES = len(CATEGORY_HUES) + 1  # the last one shares the arrows' hue
 
 NO_FACTS = State()
 
@@ -243,7 +238,7 @@ class AttributePicture:
         fit = []
         for name, column in columns.items():
             count = _count_values(column)
-            is_label = count > len(CATEGORY_HUES) or count == len(column) > 3
+            is_label = count > MAX_CATEGORIES or count == len(column) > 3
             if (
                 _kinds(column) in ({"word"}, {"flag"}, {"word", "flag"})
                 and not is_label
@@ -307,10 +302,10 @@ class AttributePicture:
     def _hue(self, category: str, shown: Mapping[str, bool]) -> Hue:
         """Return a free hue; if possible, one that the text alone determines."""
         if category not in self._hues:
-            if len(self._hues) >= len(CATEGORY_HUES):
+            if len(self._hues) >= MAX_CATEGORIES:
                 self._hues = {k: x for k, x in self._hues.items() if k in shown}
             first = crc32(category.encode(errors="replace")) % (len(CATEGORY_HUES) - 2)
-            order = CATEGORY_HUES[first:] + CATEGORY_HUES[:first]
+            order = *CATEGORY_HUES[first:], *CATEGORY_HUES[:first], ARROW_HUE
             self._hues[category] = min(order, key=list(self._hues.values()).count)
         return self._hues[category]
 

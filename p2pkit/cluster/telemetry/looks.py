@@ -363,10 +363,12 @@ class LookTracker:
         )
         # A node without a color of its own is drawn in a blue too.
         plain = [HUES["blue"]] * any(look.color == "" for look in looks.values())
+        # Green marks the node that gave a call's result.
+        spare = [color for hue, color in HUES.items() if hue != "green"]
         for name in used:
             if name and name not in colors and name not in HUES:
                 counts = Counter([*colors.values(), *plain])
-                colors[name] = min(HUES.values(), key=counts.__getitem__)
+                colors[name] = min(spare, key=counts.__getitem__)
         if error and not self._has_warned:
             self._has_warned = True
             logging.getLogger("p2pkit").warning("the drawing failed in %s", error)

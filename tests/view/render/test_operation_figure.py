@@ -7,11 +7,14 @@ from xml.etree import ElementTree
 import pytest
 
 from p2pkit import Cluster, watch
+from p2pkit.core import topologies
 from p2pkit.textbook import Chord, Flooding, Kademlia, RandomWalk
 from p2pkit.view.render.operation.by_id import RING_CENTER
 from p2pkit.view.render.operation.figure import image
 from p2pkit.view.render.operation.sheet import HEIGHT, WIDTH
 from tests.calls.asking import Asking
+from tests.calls.rounds import ExpandingRing
+from tests.view.render.bands import green_links
 
 
 def start(protocol, nodes, **settings):
@@ -183,3 +186,12 @@ def test_a_still_view_follows_calls_after_a_rewind():
         cluster[2].get(1)
 
         assert "it returned nothing" in view.still().svg()
+
+
+def test_the_band_leads_through_nodes_that_an_earlier_ring_has_reached():
+    with start(ExpandingRing, 10, topology=topologies.ring(10)) as cluster:
+        for node in cluster:
+            node.set_up(node.name, node.name == "n03")
+        svg, _ = draw(cluster, cluster[0].search)
+
+    assert sorted(green_links(svg)) == [("n00", "n01"), ("n01", "n02"), ("n02", "n03")]

@@ -7,6 +7,8 @@ from itertools import accumulate, batched, pairwise
 from math import ceil, dist, inf, sqrt
 from typing import NamedTuple
 
+from msgspec import structs
+
 from p2pkit.calls.summary import CallMessage, CallSummary, HopSummary, is_passed_along
 from p2pkit.view.model.picture import ROLE_COLORS
 from p2pkit.view.render.operation.sheet import (
@@ -136,8 +138,22 @@ def _draw_tree(sheet: Sheet) -> bool:
             sheet.node(branch, room=room if step >= 11 else 0)
         for child in branch.children:
             _draw_fork(sheet, branch, child)
+    _draw_later_bands(sheet, branches)
     _draw_answers(sheet, answers, branches, left, TOP + depth * step)
     return True
+
+
+def _draw_later_bands(sheet: Sheet, branches: Sequence[_Branch]) -> None:
+    """Draw the way to the result where it goes to a node that was already reached."""
+    nodes = {branch.name: branch for branch in branches if not branch.copies}
+    leading = [message for message in sheet.summary.forward if message.leads]
+    drawn = {(sent.source, sent.target) for sent in leading if sent.is_first}
+    for message in leading:
+        link = message.source, message.target
+        if link not in drawn and message.target in nodes:
+            drawn.add(link)
+            ends = nodes[message.source], nodes[message.target]
+            sheet.band(message, ends, _branch_curve(*ends))
 
 
 def _draw_answers(
@@ -261,14 +277,22 @@ def _fork_curve(parent: Spot, child: Spot) -> Curve:
     return (parent.x, parent.y), *bends, (child.x, child.y)
 
 
-def _draw_fork(sheet: Sheet, parent: _Branch, child: _Branch) -> None:
-    assert child.message is not None
-    width = 0.8 if child.copies else LINK_PX
+def _branch_curve(parent: _Branch, child: _Branch) -> Curve:
     curve = _fork_curve(parent, child)
     if child.row > parent.row + 1:  # it turns early, to pass the nodes in between
         corner = child.x, parent.y
-        curve = curve[0], corner, corner, curve[3]
-    sheet.link(child.message, (parent, child), curve, width, has_tip=False)
+        return curve[0], corner, corner, curve[3]
+    return curve
+
+
+def _draw_fork(sheet: Sheet, parent: _Branch, child: _Branch) -> None:
+    assert child.message is not None
+    message = child.message
+    if child.copies:  # a pile is no node, so the way to the result cannot end there
+        message = structs.replace(message, leads=False)
+    width = 0.8 if child.copies else LINK_PX
+    curve = _branch_curve(parent, child)
+    sheet.link(message, (parent, child), curve, width, has_tip=False)
     if child.message.refusal and not child.copies:
         above = child.y - child.radius - 8
         sheet.mark(child.message, symbol(child.x, above, 6, "lost"))

@@ -178,15 +178,22 @@ class Sheet:
         has_tip: bool = True,
     ) -> None:
         """Draw a message; the way to the result lies on a wide green band."""
-        way = "M{} C{} {} {}".format(*(f"{x:.1f},{y:.1f}" for x, y in curve))
-        band = stroke(way, HUES["green"], 10, 'opacity=".35"') if message.leads else ""
         style = f'marker-end="url(#p2p-tip-{message.drawn_role})"' if has_tip else ""
         if has_tip and (dashes := DASHES.get(message.drawn_role)):
             style += f' stroke-dasharray="{dashes}"'
+        line = stroke(_path_data(curve), ROLE_COLORS[message.drawn_role], width, style)
+        self._add_link(message, ends, _band(curve) + line if message.leads else line)
+
+    def band(self, message: CallMessage, ends: tuple[Spot, Spot], curve: Curve) -> None:
+        """Draw the band of a message whose line does not end at its receiver."""
+        self._add_link(message, ends, _band(curve))
+
+    def _add_link(
+        self, message: CallMessage, ends: tuple[Spot, Spot], paths: str
+    ) -> None:
         source, target = map(self._number, ends)
         self._links.append(
-            f'<g data-from="{source}" data-to="{target}" {_timing(message)}>'
-            f"{band}{stroke(way, ROLE_COLORS[message.drawn_role], width, style)}</g>"
+            f'<g data-from="{source}" data-to="{target}" {_timing(message)}>{paths}</g>'
         )
 
     def mark(self, message: CallMessage, shape: str) -> None:
@@ -196,6 +203,14 @@ class Sheet:
 
     def _number(self, spot: Spot) -> int:
         return self._numbers.setdefault(spot, len(self._numbers))
+
+
+def _path_data(curve: Curve) -> str:
+    return "M{} C{} {} {}".format(*(f"{x:.1f},{y:.1f}" for x, y in curve))
+
+
+def _band(curve: Curve) -> str:
+    return stroke(_path_data(curve), HUES["green"], 10, 'opacity=".35"')
 
 
 def _timing(message: CallMessage | None) -> str:
