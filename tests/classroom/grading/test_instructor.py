@@ -67,6 +67,23 @@ def test_a_copy_in_the_teachers_folder_follows_the_settings(
     assert "LAB is lab10_chain" in capsys.readouterr().out
 
 
+def test_the_table_has_the_students_who_handed_in_nothing(course, monkeypatch, capsys):
+    (course / "grades").mkdir()
+    graded = [Result("007", "lab1_gossip", "", 100, 70)]
+    (course / "grades" / "grades.json").write_bytes(encode_result(graded))
+    (course / "grades" / "term.csv").write_text("student,total\n007,70\n008,0\nNA,0\n")
+    monkeypatch.chdir(course)
+    cells = {cell.id: cell.source for cell in read(LABS / "instructor.ipynb").cells}
+    namespace = {}
+
+    for name in "instructor-01", "instructor-02", "instructor-04":
+        exec(cells[name], namespace)
+
+    points = namespace["table"].points
+    assert points.isna().to_dict() == {"007": False, "008": True, "NA": True}
+    assert "No submission from 2 of 3 students:\n008, NA" in capsys.readouterr().out
+
+
 def test_the_tables_show_every_student_check_and_failure(
     course: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
