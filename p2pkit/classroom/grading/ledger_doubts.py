@@ -12,10 +12,17 @@ from p2pkit.classroom.grading.gradebook import Grade
 from p2pkit.classroom.grading.notebooks import Unreadable, content, digest, notebook
 from p2pkit.classroom.grading.overrides import Override
 from p2pkit.classroom.grading.running.grader import checks_digest
+from p2pkit.classroom.grading.settings import Reason
 from p2pkit.classroom.grading.submissions.choosing import Guess, History
 from p2pkit.classroom.grading.submissions.ledger import Ledger
 from p2pkit.classroom.grading.submissions.statuses import DRAFT
 from p2pkit.classroom.lab_files.release import Course
+
+SEVERAL_TEAMS = (
+    "the student is in several teams, and the latest attempt counts; to confirm or "
+    'change this for all its members, mark an attempt "counts" under [attempts], or '
+    "else enter the student's final points"
+)
 
 
 class LedgerDoubts:
@@ -48,17 +55,14 @@ class LedgerDoubts:
         if history.assumptions and not self._is_moot(history, grade):
             yield Doubt(history.assumed, "attempt")
         counts = history.counts
-        register = self._chooser.register
-        today = (
-            register.status_of(counts.label, counts.students, slug) if counts else ""
-        )
+        today = self._chooser.worksheets.status_today(counts) if counts else ""
         if DRAFT.search((history.upload and history.upload.status) or today):
             why = (
                 "Moodle lists the work as a draft, which was not submitted; if it does "
                 'not count, mark it "ignore" under [attempts]'
             )
             yield Doubt(why, "draft")
-        yield from self._on_team(student, slug, history)
+        yield from self._on_team(slug, history)
         if twin := self.twins.get(student):
             why = (
                 f"the ids {student} and {twin} differ only in leading zeros; if they "
@@ -128,44 +132,23 @@ class LedgerDoubts:
             why = "the lab's checks have changed since; grade the download again"
             yield Doubt(why, "changed-checks")
 
-    def _on_team(self, student: str, slug: str, history: History) -> Iterator[Doubt]:
-        chooser = self._chooser
-        settings = chooser.settings.lab(slug)
-        if slug in self._ledger.index.pairs:
-            stored = chooser.spelled(self._ledger.index.pairs[slug])
-            changed = stored ^ chooser.spelled(settings.pairs or ())
-            if any(student in pair for pair in changed):
-                why = (
-                    "the course's pairs have changed since the lab was first graded; "
-                    f"set this lab's pairs under [labs.{slug}]"
-                )
-                yield Doubt(why, "teams", "keep the pairs that it had")
-        is_group = history.counts and history.counts.is_group
-        if is_group and (why := self._about_groups(slug)):
-            yield Doubt(why, "teams")
-
-    def _about_groups(self, slug: str) -> str:
-        """Return why a lab's groups may be those of another lab; else nothing."""
-        register = self._chooser.register
-        settings = self._chooser.settings
-        if not register.has_groups(slug):
-            labs = {lab for _, lab in self._chooser.histories}
-            if len(labs) == 1 and not register.borrows_worksheet(slug):
-                return ""
-            return (
-                "the teams are the roster's groups from when it was first read, and "
-                "may belong to another lab; set this lab's gradebook to a table with "
-                "its groups"
+    def _on_team(self, slug: str, history: History) -> Iterator[Doubt]:
+        settings = self._chooser.settings.lab(slug)
+        if history.has_several_teams:  # a change of groups, and a choice of attempts
+            reason: Reason = "attempt" if "attempt" in settings.accept else "teams"
+            yield Doubt(SEVERAL_TEAMS, reason)
+        if not history.counts or history.counts.team_source != "shared":
+            return
+        why = (
+            "the teams are the roster's groups, and may belong to another lab; set "
+            "this lab's gradebook to a table with its groups"
+        )
+        if self._chooser.settings.shares_gradebook(slug):
+            why = (
+                f"the teams are from {settings.gradebook}, which is also another lab's "
+                "gradebook; give this lab a table of its own"
             )
-        tables = [settings.roster, *(lab.gradebook for lab in settings.labs.values())]
-        paths = [path.resolve() for path in tables if path]
-        path = settings.lab(slug).gradebook
-        if path and paths.count(path.resolve()) > 1:
-            return (
-                f"the teams are from {path}, which is also the roster or another "
-                "lab's gradebook, so an edit changes them; give this lab its own copy"
-            )
-        return ""
+        yield Doubt(why, "teams")
 
 
 def _was_overwritten(history: History) -> bool:

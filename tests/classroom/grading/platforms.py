@@ -34,7 +34,7 @@ def download_path(platform: str, one: Person, file: str) -> str:
         "brightspace": f"{one.number}-55 - {one.login} {name} - "
         f"{when:%b} {when.day}, {when:%Y %I%M %p}/{file}",
         "ilias": f"Lab 1/Submissions/{one.family}_{one.given}_{one.login}_{one.number}/"
-        f"{file}",
+        f"{'Late Submission - ' * (when > DUE)}{file}",
         "folders": f"{one.login}/{file}",
     }[platform]
 

@@ -115,20 +115,14 @@ def test_a_lab_from_release_to_feedback(
     report = (tmp_path / "grades/report.txt").read_text("utf-8")
 
     expected = {one.login: "100" for one in people[:-1]} | {"s0": "50", "s1": "80"}
-    unknown = {
-        "canvas": {"s1": "", "s2": ""},
-        "ilias": dict.fromkeys(expected, ""),
-    }.get(platform, {})
+    unknown = {"s1": "", "s2": ""} if platform in ("canvas", "ilias") else {}
     assert points(tmp_path) == expected | unknown
     assert f"no submission from s{size - 1}" in report
     assert "not released for" not in report
-    assert ("LATE: s1 (" in report) == (platform != "ilias")
+    assert "LATE: s1 (" in report
 
     by_hand = f"s1;{SLUG};;;2;\ns2;{SLUG};;;0;\n" if unknown else ""
     (tmp_path / "overrides.csv").write_text(OVERRIDES + by_hand)
-    if platform == "ilias":  # which gives no times
-        with (tmp_path / "course.toml").open("a") as file:
-            file.write('accept = ["no-time"]\n')
     run_here(tmp_path, "grade", download("more.zip", people[-1:]), "--no-nbval")
     expected |= {"s0": "62.5", people[-1].login: "100"}
     assert points(tmp_path) == expected

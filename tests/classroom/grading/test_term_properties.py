@@ -162,6 +162,14 @@ def test_order_and_batching_of_downloads_do_not_matter(
     term.grade(*downloads)
     assert term.runs == runs
 
+    totals = term.read("term.csv")
+    for sheet in term.folder.glob("lab*.csv"):  # new groups for the next lab
+        sheet.write_text(
+            re.sub(r"G_\d", lambda _: rng.choice("XYZ"), sheet.read_text())
+        )
+    term.grade()
+    assert term.read("term.csv") == totals
+
 
 class Course:
     """A lab on Moodle: Ada and Ben are partners, and Cem and Dia may be a group."""

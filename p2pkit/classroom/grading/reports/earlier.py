@@ -9,6 +9,7 @@ from pathlib import Path
 
 import msgspec
 
+from p2pkit.classroom.grading.folder import UNGRADED
 from p2pkit.classroom.grading.gradebook import Grade
 from p2pkit.classroom.grading.results import Result, decode_results
 from p2pkit.core import LabError
@@ -36,15 +37,14 @@ class EarlierGrades:
     def __init__(self, out: Path) -> None:
         self._path = out / "ledger" / "grades.json"
         self._given: dict[str, list[_Given]] = {}  # by ``student.lab``, oldest first
-        if self._path.is_file():
+        is_stored = self._path.is_file()
+        if is_stored:
             self._read()
-            return
-        # The folder is new, or an earlier release kept only its latest grades.
+        # Earlier releases kept withheld grades only in the table, and the first all.
         with suppress(FileNotFoundError, msgspec.MsgspecError):
-            data = (out / "grades.json").read_bytes()
-            for result in decode_results(data):
-                if not result.refused:
-                    self._given[_name(result)] = [_given(result)]
+            for result in decode_results((out / "grades.json").read_bytes()):
+                if result.refused or not is_stored:
+                    self._given.setdefault(_name(result), [_given(result)])
 
     def save(self) -> None:
         replace_file(self._path, msgspec.json.encode(self._given, order="sorted"))
@@ -58,16 +58,23 @@ class EarlierGrades:
                 self._given.setdefault(f"{student}.{slug}", []).extend(history)
 
     def update(self, grades: Sequence[Grade]) -> list[str]:
-        """Store all current grades; return a line on each one that has changed."""
+        """Store all current grades; return a line on each one that has changed.
+
+        A grade that is given for the first time is a change, unless its lab is new.
+        """
         current = {
-            _name(grade.result): _given(grade.result, grade.steps)
+            _name(grade.result): _Given()
+            if grade.result.refused
+            else _given(grade.result, grade.steps)
             for grade in grades
-            if not grade.result.refused
+            if grade.result.refused not in UNGRADED
         }
+        labs = {*map(_lab, self._given)}
         changes = []
         for name in sorted({*self._given, *current}):
             now = current.get(name, _Given())
-            *older, last = self._given.get(name) or [now]
+            first = _Given() if _lab(name) in labs else now
+            *older, last = self._given.get(name) or [first]
             if str(last) != str(now):
                 changes.append(f"{name}: was {last}, now {now}")
                 older.append(last)
@@ -100,6 +107,10 @@ class EarlierGrades:
 
 def _name(result: Result) -> str:
     return f"{result.student}.{result.lab}"
+
+
+def _lab(name: str) -> str:
+    return name.rpartition(".")[2]
 
 
 def _given(result: Result, steps: tuple[str, ...] = ()) -> _Given:

@@ -4,6 +4,7 @@ import io
 import json
 import re
 import zipfile
+from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 
@@ -28,6 +29,9 @@ MOODLE_GRADE = plain_words("grade bewertung note calificacion cijfer")
 MOODLE_MODIFIED = plain_words("lastmodifiedgrade zuletztgeandertbewertung")
 MOODLE_MAXIMUM = plain_words("maximumgrade bestwertung notemaximale calificacionmaxima")
 MOODLE_COMMENTS = plain_words("feedbackcomments feedbackalskommentar")
+
+MOODLE_EDITABLE = plain_words("gradecanbechanged bewertungkanngeandertwerden")
+MOODLE_NO = plain_words("no nein")
 
 ENGLISH_DATE = re.compile(r"-?|(Mon|Tues|Wednes|Thurs|Fri|Satur|Sun)day, .*")
 """A date that Moodle reads back, or none; it parses dates as English."""
@@ -133,6 +137,17 @@ def split_reopened(table: Table, sheet: Roster) -> tuple[Table, Table]:
     submitted = [row for row in rows if identifiers.isdisjoint(row)]
     reopened = [row for row in rows if not identifiers.isdisjoint(row)]
     return [headings, *submitted], [headings, *reopened]
+
+
+def locked(grades: Sequence[Grade], sheet: Roster) -> list[str]:
+    """Return the students with points whose grade Moodle's worksheet cannot change."""
+    graded = {grade.result.student for grade in grades if not grade.result.refused}
+    return [
+        student.id
+        for student in sheet.students
+        if student.id in graded
+        and plain_word(sheet.cell(student, MOODLE_EDITABLE)) in MOODLE_NO
+    ]
 
 
 def excused(grades: Sequence[Grade], sheet: Roster, wanted: str) -> list[str]:
@@ -419,6 +434,8 @@ def feedback_zip(
     if platform == "moodle":
         return _moodle_zip(grades, pages, register, notes)
     paths = {grade.result.student: _feedback_path(grade, platform) for grade in grades}
+    if platform == "canvas":
+        paths |= dict.fromkeys(_in_canvas_groups(grades, register), "")
     files: dict[str, str | bytes] = {}
     left_out = []
     for student, path in paths.items():
@@ -431,10 +448,27 @@ def feedback_zip(
     if left_out:
         notes.append(
             f"import/{slug}-feedback.zip has nothing for {', '.join(left_out)}, who "
-            f"have no graded submission of their own on {platform.title()}: return "
+            f"are in a team or have no graded submission on {platform.title()}: return "
             "their pages from feedback/ by hand"
         )
     return zipped(files, OUTGOING)
+
+
+def _in_canvas_groups(grades: Sequence[Grade], register: Register) -> list[str]:
+    """Return the students whose re-uploaded page Canvas may give to a whole group.
+
+    A download that names a group's file by each member repeats its attachment id.
+    """
+    slug = grades[0].result.lab
+    labels = {grade.result.student: grade.entry.label for grade in grades}
+    senders = Counter(label.attempt for label in {*labels.values()} if label.attempt)
+    has_groups = register.has_groups(slug) or slug not in register.sheets
+    return [
+        student
+        for student, label in labels.items()
+        if senders[label.attempt] > 1
+        or (has_groups and len(register.group_of(student, slug)) > 1)
+    ]
 
 
 def _feedback_path(grade: Grade, platform: str) -> str:
@@ -444,7 +478,7 @@ def _feedback_path(grade: Grade, platform: str) -> str:
     name = PAGE_NAME.format(slug)
     if platform in ("", "blackboard"):
         return f"{grade.result.student}/{name}"
-    if label.platform != platform or not grade.entry.is_own:
+    if label.platform != platform or label.team or not grade.entry.is_own:
         return ""
     match platform:
         case "canvas":

@@ -19,7 +19,10 @@ from p2pkit.core import LabError
 
 FOLDER = "{}_assignsubmission_file_"
 
-NO_GROUP = re.compile(r"Default group|Standardgruppe|.*unable to make submissions\.")
+NO_GROUP = re.compile(
+    r"Default group|Standard-?[Gg]ruppe|Kein Mitglied einer Gruppe.*"
+    r"|.*(unable to make submissions|Abgabe von Aufgaben ist nicht möglich)\."
+)
 """The worksheet's group of students who are in none or in several; it has no id."""
 
 Folders = dict[str, list[str]]

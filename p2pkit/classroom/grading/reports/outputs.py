@@ -129,6 +129,12 @@ class Outputs:
         except LabError as error:
             decisions.append(f"import/{slug}.csv is not written: {error}")
             return
+        if students := exports.locked(rows, sheet):
+            self.report.information.append(
+                f"import/{slug}.csv: Moodle will skip the rows of "
+                f"{', '.join(students)}, whose grades are locked or overridden in its "
+                "gradebook; to change them, remove the lock or override there first"
+            )
         table, reopened = exports.split_reopened(table, sheet)
         self._write(f"import/{slug}.csv", spreadsheets.csv_of(table).encode())
         if len(reopened) > 1:

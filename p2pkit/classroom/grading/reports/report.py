@@ -12,6 +12,7 @@ from p2pkit.classroom.grading.folder import GradesFolder
 from p2pkit.classroom.grading.gradebook import Grade
 from p2pkit.classroom.grading.overrides import Override
 from p2pkit.classroom.grading.reports.deadlines import deadline_remarks
+from p2pkit.classroom.grading.reports.regroupings import regroupings
 from p2pkit.classroom.grading.reports.spreadsheets import NO_NAMES, UNREAD
 from p2pkit.classroom.grading.result_facts import OtherPoints, WrongTicket
 from p2pkit.classroom.grading.results import Result
@@ -79,6 +80,7 @@ def report_on(
         lab = _LabReport(folder, slug, grades, excused)
         report.decisions += lab.decisions()
         report.information += lab.information(rules.get(slug))
+    report.information += regroupings(folder)
     for lines, reasons in (
         (report.decisions, chooser.unassigned),
         (report.information, chooser.left_out),

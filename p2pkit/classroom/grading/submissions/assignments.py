@@ -2,8 +2,9 @@
 
 A student may send one lab's notebook to another lab's assignment, which must change no
 grade. A download's lab is evident if the settings tie it to one, or if it is the only
-lab of which most submitters have a notebook. Otherwise the teacher names it. Downloads
-that share an upload are of one assignment, so one answer holds for them all.
+lab of which most submitters have a notebook. Otherwise the teacher names it, as for a
+second lab that most of them sent. Downloads that share an upload are of one assignment,
+so one answer holds for them all.
 """
 
 import re
@@ -26,6 +27,11 @@ _File = tuple[Attempt, Sighting]
 MIXED = (
     "{} holds notebooks of {}, so their grades are withheld; name the lab of its "
     "assignment: grade it with --assignment LAB"
+)
+
+SECOND_LAB = (
+    "{} is for {}, but most of its students also sent {}, which is not graded from it; "
+    "name each lab that its assignment collects: grade it with --assignment LAB"
 )
 
 RIVALS = (
@@ -59,7 +65,7 @@ class Assignments:
             for attempt in attempts
         }
         uploads = {id_: self._uploads(id_) for id_ in self._files}
-        stated = {id_: self._stated_labs(id_) for id_ in self._files}
+        implied = {id_: self._implied_labs(id_) for id_ in self._files}
         self._labs: dict[str, set[str]] = {}  # by download; empty if it is not evident
         self._mixed: dict[str, str] = {}  # by download, the question for the teacher
         self._contested: set[str] = set()  # those with over `MAX_STRAY_SHARE`
@@ -70,9 +76,13 @@ class Assignments:
                 for other in uploads
                 if other == id_ or uploads[other] & uploads[id_]
             ]
-            labs = stated[id_] or set[str]().union(*(stated[other] for other in same))
+            named = {lab for other in same for lab in downloads[other].labs}
+            labs = {*downloads[id_].labs} or named or implied[id_]
+            labs = labs or set[str]().union(*(implied[other] for other in same))
             if labs:
                 self._confirmed.add(id_)
+            if labs and not named:
+                self._ask_for_second_lab(id_, same, labs)
             self._labs[id_] = labs or self._evident_labs(id_, same)
         self._entries = {
             id_: {(attempt.id, sighting.label.entry) for attempt, sighting in files}
@@ -113,8 +123,14 @@ class Assignments:
 
     def questions_on(self, attempts: Iterable[Attempt]) -> list[str]:
         """Return the questions about these attempts' downloads of an unknown lab."""
-        ids = {id_ for attempt in attempts for id_ in self._downloads_of[attempt.id]}
-        return sorted({self._mixed[id_] for id_ in ids & self._mixed.keys()})
+        return sorted(
+            {
+                self._mixed[id_]
+                for attempt in attempts
+                for id_ in self._downloads_of[attempt.id] & self._mixed.keys()
+                if attempt.lab not in self._labs[id_]
+            }
+        )
 
     def rivalry(self, counts: Attempt, others: Iterable[Attempt]) -> str:
         """Return a question if the attempt may replace another assignment's attempt."""
@@ -148,10 +164,8 @@ class Assignments:
             return self._old.accepted(attempt, sighting.download)
         return attempt.lab in self._labs[sighting.download]
 
-    def _stated_labs(self, id_: str) -> set[str]:
-        """Return a download's labs, as the teacher named them or the settings imply."""
-        if named := self.downloads[id_].labs:
-            return {*named}
+    def _implied_labs(self, id_: str) -> set[str]:
+        """Return the labs to which the settings tie a download."""
         labels = {sighting.label for _, sighting in self._files[id_]}
         labs = {slug for label in labels for slug in self.register.assignments(label)}
         blackboard_titles = {title for label in labels for title in titles(label)}
@@ -170,17 +184,28 @@ class Assignments:
         fullest = max(
             downloads, key=lambda download: (len(download.holds), download.name)
         )
-        labs = _labs_by_submitter(
-            file for other in same for file in self._notebooks[other]
-        )
-        votes = Counter(slug for slugs in labs for slug in slugs)
-        common = {slug for slug in votes if votes[slug] > len(labs) / 2}
-        if len(evident := common or {*fullest.holds}) > 1:
+        labs = self._labs_sent(same)
+        if len(evident := _common(labs) or {*fullest.holds}) > 1:
             self._mixed[id_] = MIXED.format(fullest.name, " and ".join(fullest.holds))
             return set()
         if sum(map(evident.isdisjoint, labs)) > MAX_STRAY_SHARE * len(labs):
             self._contested.add(id_)
         return evident
+
+    def _ask_for_second_lab(self, id_: str, same: list[str], labs: set[str]) -> None:
+        """Ask about any lab other than `labs` that most submitters sent."""
+        sent = self._labs_sent(same)
+        common = _common(sent)
+        is_mistake = len(sent) == 1 and not common & labs  # of the only submitter
+        if (others := common - labs) and not is_mistake:
+            name = max(self.downloads[other].name for other in same)
+            texts = (" and ".join(sorted(slugs)) for slugs in (labs, others))
+            self._mixed[id_] = SECOND_LAB.format(name, *texts)
+
+    def _labs_sent(self, downloads: list[str]) -> list[set[str]]:
+        return _labs_by_submitter(
+            file for id_ in downloads for file in self._notebooks[id_]
+        )
 
     def _uploads(self, id_: str) -> set[tuple[str, str]]:
         """Return a download's uploads whose names are specific to one assignment."""
@@ -248,10 +273,17 @@ def _labs_by_submitter(files: Iterable[_File]) -> list[set[str]]:
     return [*(blank | worked).values()]
 
 
+def _common(labs_by_submitter: list[set[str]]) -> set[str]:
+    """Return the labs that most submitters sent."""
+    votes = Counter(slug for slugs in labs_by_submitter for slug in slugs)
+    return {slug for slug in votes if votes[slug] > len(labs_by_submitter) / 2}
+
+
 def _submitters(files: list[_File]) -> set[object]:
     return {
         submitter
         for _, sighting in files
-        for submitter in sighting.label.people or [sighting.label.name]
+        for submitter in sighting.label.people
+        or [sighting.label.team or sighting.label.name]
         if not sighting.label.is_test_student
     }

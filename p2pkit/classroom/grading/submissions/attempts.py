@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Sequence
 from pathlib import Path
-from typing import Any
+from typing import Any, Literal
 
 import msgspec
 from msgspec import structs
@@ -10,6 +10,13 @@ from msgspec import structs
 from p2pkit.classroom.grading.notebooks import digest
 from p2pkit.classroom.grading.settings import Settings
 from p2pkit.classroom.grading.submissions.platforms import Label
+
+TeamSource = Literal["", "gradebook", "roster", "shared"]
+"""The table that gave a group's upload its team; empty until it is first graded.
+
+That is the lab's own gradebook, the roster of a course with one lab so far, or a table
+that is shared with other labs.
+"""
 
 
 class Download(msgspec.Struct, frozen=True):
@@ -21,6 +28,7 @@ class Download(msgspec.Struct, frozen=True):
     labs: tuple[str, ...] = ()  # those of its assignment, if the teacher named them
     strays: tuple[str, ...] | None = None  # only if it is migrated; see `migration`
     is_stated: bool = False  # whether the teacher stated its time
+    newest: str = ""  # the latest `Sighting.dated` of all files, also of attachments
 
 
 class Sighting(msgspec.Struct, frozen=True, order=True):
@@ -55,7 +63,7 @@ class Attempt(msgspec.Struct, frozen=True):
     problem: str = ""  # why it has no students, or others than the roster gives
     is_group: bool = False  # whether its label names a group
     disputed: tuple[str, ...] = ()  # students whom only some of the newest exports name
-    first_team: tuple[str, ...] = ()  # as the lab's own gradebook first gave it
+    team_source: TeamSource = ""
     is_untouched: bool = False  # whether it is known to be the handout, without work
 
     @property
@@ -78,6 +86,25 @@ class Attempt(msgspec.Struct, frozen=True):
         is_numbered = platform == "moodle" and bool(number)
         is_person = is_numbered and self.is_own  # a group's id may be the same number
         return self.lab, platform, is_person, number if is_numbered else text
+
+    @property
+    def group(self) -> tuple[str, str]:
+        """The lab, and what its platform calls the group in all of its uploads."""
+        label = self.label
+        if label.platform == "moodle" and label.number:
+            return self.lab, label.number
+        return self.lab, label.logins[-1] if label.logins else label.name or label.text
+
+    @property
+    def file(self) -> str:
+        """What tells a submitter's files apart: the hash, or else the name."""
+        return self.content or self.path.name
+
+    @property
+    def names_key(self) -> str:
+        """The first cell of its row in a table of names, as CSV."""
+        text = f"{self.lab}/{self.label.text}"
+        return '"' + text.replace('"', '""') + '"' if {*text} & {*',"'} else text
 
     @property
     def path(self) -> Path:

@@ -9,6 +9,7 @@ import time
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from enum import Enum
+from functools import cached_property
 from math import inf
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -20,7 +21,7 @@ from p2pkit.classroom.grading.settings import Pairs, Settings
 from p2pkit.classroom.grading.submissions.assignments import Assignments
 from p2pkit.classroom.grading.submissions.attempts import Attempt, Download, ignored_ids
 from p2pkit.classroom.grading.submissions.owners import Owners
-from p2pkit.classroom.grading.submissions.register import Register, key_of
+from p2pkit.classroom.grading.submissions.register import Register
 from p2pkit.classroom.grading.submissions.spare_uploads import (
     Substance,
     split_spares,
@@ -40,11 +41,6 @@ from p2pkit.classroom.grading.submissions.times import (
 from p2pkit.classroom.grading.submissions.worksheets import Worksheets
 
 UNDECIDED = "it is unknown which attempt is the latest; choose one under [attempts]"
-
-REGROUPED = (
-    "the lab's gradebook first gave the team {}, and now gives {}; to confirm, "
-    'mark the attempt "counts" under [attempts]'
-)
 
 SEVERAL_MARKED = 'several attempts are marked "counts" under [attempts]; keep one mark'
 
@@ -96,6 +92,7 @@ class History(NamedTuple):
     candidates: tuple[Attempt, ...] = ()  # the one that counts, or those that may
     spares: tuple[Attempt, ...] = ()  # the other notebooks of the same submissions
     assumptions: tuple[Assumption, ...] = ()
+    has_several_teams: bool = False  # whether uploads of different groups compete
 
     @property
     def assumed(self) -> str:
@@ -230,7 +227,28 @@ class Chooser:
             others = self.register.other_submitters(labels, lab)
             others |= reopened_in(self.register.worksheet(lab, labels))
             listed |= {(self.spelling(student), lab) for student in others}
+        for (lab, _), uploads in self.group_uploads.items():
+            if self.worksheets.lacks_upload(uploads):
+                listed |= {(student, lab) for student in self.members(uploads)}
         return listed - {*self._groups, *self.ignored}
+
+    @cached_property
+    def group_uploads(self) -> dict[tuple[str, str], list[Attempt]]:
+        """By `Attempt.group`, the uploads that have their team, oldest first."""
+        uploads = defaultdict(list)
+        for attempt in sorted(self.paired, key=self._age):
+            if attempt.team_source and attempt.id not in self.ignored_ids:
+                uploads[attempt.group].append(attempt)
+        return dict(uploads)
+
+    def latest_of(self, uploads: list[Attempt]) -> Attempt:
+        """Return the last of a group's uploads, which may repeat an earlier file."""
+        return self._latest(uploads)[-1]
+
+    def members(self, uploads: Sequence[Attempt]) -> set[str]:
+        """Return today's members of the group that made some uploads."""
+        groups = (self.register.members(each.label, each.lab) for each in uploads)
+        return set[str]().union(*groups)
 
     def _find_uploads(self, standing: list[Attempt]) -> None:
         by_submitter = defaultdict(list)
@@ -333,15 +351,17 @@ class Chooser:
             attempts=tuple(pool.attempts),
             counts=counts,
             upload=upload,
-            doubts=tuple(self._doubts(counts, pool, evidence)),
+            doubts=tuple(self._doubts(student, counts, pool, evidence)),
             team=_team(counts, evidence),
             is_own=counts.is_own,
             candidates=tuple(candidates),
             assumptions=() if pool.is_marked else (*self._assumptions(counts, pool),),
+            has_several_teams=not pool.is_marked
+            and any(_is_other_team(counts, other) for other in pool.competing),
         )
 
     def _doubts(
-        self, counts: Attempt, pool: _Pool, evidence: list[Attempt]
+        self, student: str, counts: Attempt, pool: _Pool, evidence: list[Attempt]
     ) -> Iterator[str]:
         """Yield what the teacher should confirm about the attempt that counts."""
         if counts.problem:
@@ -353,9 +373,12 @@ class Chooser:
             if _have_different_files(pool.eligible):
                 yield "of the marked attempts, the student's own counts"
             return
+        if student in self.worksheets.leavers(counts):
+            return  # what the group has done since is not hers
+        if counts.is_group:  # with what it uploaded while she was elsewhere
+            evidence = [*evidence, *self.group_uploads.get(counts.group, ())]
         if remark := self.worksheets.remark(counts, self._uploads(evidence)):
             yield remark
-        yield from _regroupings(pool.eligible)
 
     def _comparable(self, attempts: list[Attempt]) -> list[Attempt]:
         """Return the attempts to compare by time when none is marked."""
@@ -430,8 +453,6 @@ class Chooser:
             is_seen_later = self._last_seen(rival) > self._last_seen(counts)
             if is_seen_later and 0 < _number(rival) < _number(counts):
                 yield f"{rival.id} has a lower number, but is in a newer download"
-        if any({*attempt.students} != {*counts.students} for attempt in compared):
-            yield "the student is in several teams, and the latest attempt counts"
         exported = self._export_date(counts)
         if exported and any(map(self._export_date, rivals)):
             yield "exports with the same date differ; the latest submission counts"
@@ -500,10 +521,8 @@ class Chooser:
 
     def _unassign(self, attempt: Attempt, why: str) -> None:
         self.open_labs.add(attempt.lab)
-        text = f"{attempt.lab}/{attempt.label.text}"
-        if {*text} & {*',"'}:
-            text = '"' + text.replace('"', '""') + '"'
-        self.unassigned[attempt.id] = f"unassigned: {why}; add to --names: {text},ID"
+        row = f"{attempt.names_key},ID"
+        self.unassigned[attempt.id] = f"unassigned: {why}; add to --names: {row}"
 
     def _age(self, attempt: Attempt) -> tuple[Any, ...]:
         first = self.uploads[attempt.id][0]
@@ -511,6 +530,7 @@ class Chooser:
             first.time[::-1] if first.time else (),
             _number(attempt),
             first.date,
+            attempt.is_group and bool(self.members([attempt])),  # it has today's name
             attempt.id,
         )
 
@@ -582,16 +602,9 @@ def _team(counts: Attempt, evidence: list[Attempt]) -> tuple[str, ...]:
     return tuple(sorted(members)) if len(members) > 1 else ()
 
 
-def _regroupings(attempts: list[Attempt]) -> list[str]:
-    changed = {
-        REGROUPED.format(
-            " and ".join(attempt.first_team), " and ".join(attempt.students)
-        )
-        for attempt in attempts
-        if attempt.first_team
-        if {*map(key_of, attempt.first_team)} != {*map(key_of, attempt.students)}
-    }
-    return sorted(changed)
+def _is_other_team(attempt: Attempt, other: Attempt) -> bool:
+    is_same_group = attempt.is_group and attempt.group == other.group
+    return not is_same_group and {*attempt.students} != {*other.students}
 
 
 def _have_different_files(attempts: Iterable[Attempt]) -> bool:

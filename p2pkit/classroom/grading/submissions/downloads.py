@@ -66,6 +66,7 @@ class Files:
         self._course = [course.resolve(), course.resolve() / "source"] if course else []
         self.remarks: list[Remark] = []
         self._listed: dict[Path, list[Path]] = {}
+        self.unreadable: set[Path] = set()  # folders and archives; each has its remark
 
     def entries(self, path: Path, max_bytes: int = MAX_CLASS_BYTES) -> list[Path]:
         """Return what is in a folder or an archive, without hidden files."""
@@ -81,16 +82,19 @@ class Files:
             except READ_ERRORS as error:
                 why = getattr(error, "strerror", None) or error
                 self.remarks.append(Remark(path, f"it cannot be read: {why}"))
+                self.unreadable.add(path)
         return self._listed[path]
 
     def walk(self, path: Path) -> Iterator[Path]:
-        """Yield the files of one submission; nested archives are not unpacked."""
+        """Yield the files of one submission, with its nested and damaged archives."""
         todo = [(path, True)]
         while todo:
             current, may_unpack = todo.pop()
             if is_folder(current) or (may_unpack and is_archive(current)):
                 inner = reversed(self.entries(current, MAX_STUDENT_BYTES))
                 todo += [(child, may_unpack and is_folder(current)) for child in inner]
+                if current in self.unreadable and is_archive(current):
+                    yield current
             else:
                 yield current
 

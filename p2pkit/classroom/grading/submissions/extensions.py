@@ -3,7 +3,7 @@
 The ledger keeps each lab's, since the next lab's worksheet may replace the file.
 """
 
-from collections.abc import Mapping
+from collections.abc import Container, Mapping
 from math import inf
 
 from msgspec import structs
@@ -27,14 +27,22 @@ UNREADABLE = (
 )
 
 
-def listed_in(sheet: Roster, slug: str, settings: Settings) -> dict[str, str]:
-    """Return the extension of each participant of a lab's worksheet."""
+def listed_in(
+    sheet: Roster, slug: str, settings: Settings, leavers: Container[str] = ()
+) -> dict[str, str]:
+    """Return the extension of each participant of a lab's worksheet.
+
+    The due date of a student who has left her group may be that of her new one, so
+    `leavers` are returned only if they have an extension of their own.
+    """
     due = settings.lab(slug).due
     due_s = settings.local(due).timestamp() if due else inf
     listed = {}
     for student in sheet.students:
         if participant_in(sheet, student):
             texts = sheet.cell(student, STATUS).split(" - ")
+            if student.id in leavers and not any(map(DATE.search, texts)):
+                continue
             override = sheet.cell(student, DUE_DATE)
             if not 0 < unix_time(override, settings) <= due_s:
                 texts.append(override)

@@ -43,7 +43,12 @@ from p2pkit.classroom.grading.submissions.downloads import (
     is_archive,
     is_folder,
 )
-from p2pkit.classroom.grading.submissions.platforms import METADATA, Label, labels_of
+from p2pkit.classroom.grading.submissions.platforms import (
+    METADATA,
+    Label,
+    ilias_label,
+    labels_of,
+)
 from p2pkit.classroom.grading.submissions.register import Register, Unassigned, names_in
 from p2pkit.classroom.grading.submissions.spare_uploads import (
     COPY,
@@ -193,7 +198,7 @@ class Collection:
                     candidate.folder
                 )
             submissions[
-                candidate.folder, candidate.slug, label.text, label.when
+                candidate.folder, candidate.slug, label.team or label.text, label.when
             ].append(candidate)
         downloads: dict[Path, list[Attempt]] = defaultdict(list)  # by folder
         for files in submissions.values():
@@ -240,22 +245,15 @@ class Collection:
     ) -> dict[Path, Attempt]:
         """Return a submission's attempts by file; `files` begins with the best."""
         slug = files[0].slug
-        students: tuple[str, ...] = ()
-        try:
-            # With a roster, `Owners` decides: it sees the labels of the whole lab.
-            if not (problem or self.register.roster):
-                students = tuple(self.register.students(files[0].label, slug))
-        except Unassigned as error:
-            problem = str(error)
         attempts: dict[Path, Attempt] = {}
-        hashes: list[str] = []
+        hashes: list[tuple[str, str]] = []  # with the uploader, for a team of ILIAS
         for place, candidate in enumerate(files):
             sha, is_blank = _read(candidate)
             has_work = not all(attempt.is_untouched for attempt in attempts.values())
             is_attachment = has_work and candidate.file.suffix.lower() not in ARCHIVES
-            if sha in hashes or (is_attachment and not sha):
+            if (sha, candidate.label.text) in hashes or (is_attachment and not sha):
                 continue
-            hashes.append(sha)
+            hashes.append((sha, candidate.label.text))
             sighting = Sighting(
                 candidate.file.lstat().st_mtime,
                 candidate.label.when,
@@ -264,19 +262,30 @@ class Collection:
                 is_zipped=self._files.is_unpacked(candidate.file),
                 dated=candidate.dated,
                 place=place,
-                beside=hashes[0] if place else "",
+                beside=hashes[0][0] if place else "",
                 is_unread=candidate.is_unread,
                 is_picture=Substance.by_ending(candidate.file) == Substance.PICTURE,
             )
-            attempts[candidate.file] = Attempt(
+            attempt = Attempt(
                 slug,
                 sha,
                 (_encodable(sighting),),
-                students,
                 problem=problem,
                 is_untouched=is_blank,
             )
+            attempts[candidate.file] = self._with_id(attempt, candidate.label)
         return attempts
+
+    def _with_id(self, attempt: Attempt, label: Label) -> Attempt:
+        """Return an attempt with the id in its label, if there is no roster."""
+        # With a roster, `Owners` decides: it sees the labels of the whole lab.
+        if attempt.problem or self.register.roster:
+            return attempt
+        try:
+            students = tuple(self.register.students(label, attempt.lab))
+        except Unassigned as error:
+            return structs.replace(attempt, problem=str(error))
+        return structs.replace(attempt, students=students)
 
     def _remark_on_others(
         self, files: list[_Candidate], attempts: dict[Path, Attempt]
@@ -310,10 +319,12 @@ class Collection:
         name = (
             saved.relative_to(Path.cwd()) if saved.is_relative_to(Path.cwd()) else saved
         )
+        candidates = self._candidates.values()
         download = Download(
             str(name).encode("utf-8", "replace").decode(),
             saved.stat().st_mtime,
             holds=tuple(sorted({attempt.lab for attempt in attempts})),
+            newest=max(file.dated for file in candidates if file.folder == folder),
         )
         copies = download, self.downloads.get(id_, download)
         # Moodle's new download is the same zip if students have only clicked on Submit.
@@ -365,9 +376,11 @@ class Collection:
         rest = [entry for entry in entries if entry not in labels]
         inner = [path for path in rest if is_folder(path) or is_archive(path)]
         students = [path for path in inner if self._is_student_folder(path)]
-        for path, label in labels.items():  # all teams of ILIAS are of one download
-            is_team = label.platform == "ilias" and folder.name.startswith("Team ")
-            self._add_candidates(path, label, folder.parent if is_team else folder)
+        for path, label in labels.items():
+            if label.platform == "ilias":
+                self._read_ilias_folder(path, label, folder)
+            else:
+                self._add_candidates(path, label, folder)
         for path in rest:
             if path in students:
                 self._add_candidates(path, _plain_label(path), folder)
@@ -376,6 +389,17 @@ class Collection:
                 self._read_unknown_folder(path, folder, depth, is_among_students)
             elif not (labels and path.name in (METADATA, "index.html")):
                 self._read_loose_file(path, folder)
+
+    def _read_ilias_folder(self, path: Path, label: Label, folder: Path) -> None:
+        """Read a student's folder, in which each name says if its upload was late."""
+        if folder.name.startswith("Team "):  # all teams are of one download
+            label = label._replace(team=folder.name)
+            folder = folder.parent
+        uploads = self._files.entries(path)
+        for upload in uploads:
+            self._add_candidates(upload, ilias_label(label, upload.name), folder)
+        if not uploads:
+            self._remark_on_unread(path, label, [])
 
     def _read_unknown_folder(
         self, path: Path, parent: Path, depth: int, is_among_students: bool
@@ -455,8 +479,13 @@ class Collection:
         is_submission = not is_receipt and (
             label.platform or self.register.knows(label)
         )
-        uploads = files or self._own_archives(path)  # they are damaged or empty
-        for file in uploads if is_submission else notebooks:
+        uploads = files or self._own_archives(path)  # they are empty
+        if not is_submission:
+            archives = [file for file in files if file.suffix.lower() in ARCHIVES]
+            is_damaged = not self._files.unreadable.isdisjoint(archives)
+            has_work = notebooks or (is_damaged and not is_stranger)
+            uploads = [*notebooks, *archives] if has_work else []
+        for file in uploads:
             is_filed = bool(label.platform) or label.entry != file.name
             self._candidates[file.absolute()] = _Candidate(
                 file,
@@ -464,7 +493,7 @@ class Collection:
                 label,
                 folder.absolute(),
                 self._download,
-                (is_filed, int(label.attempt or 0), *name_rank(file.name)),
+                (is_filed, label.upload_number, *name_rank(file.name)),
                 self._dated(file, path, label),
                 problem,
                 is_unread=file not in notebooks,
@@ -478,6 +507,7 @@ class Collection:
     def _remark_on_unread(self, path: Path, label: Label, files: list[Path]) -> None:
         """Say why a submission has no notebook, or which of its parts may hide one."""
         is_receipt = label.platform and not label.own and not is_folder(path)
+        files = [file for file in files if file not in self._files.unreadable]
         if any(NOTEBOOK.fullmatch(file.name) for file in files):
             for file in filter(is_archive, files):
                 self._remark(file, "a zip file inside a student's zip file is not read")

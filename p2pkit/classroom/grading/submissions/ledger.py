@@ -32,12 +32,13 @@ from p2pkit.classroom.grading.submissions.migration import (
     OldEntry,
     upgraded,
     with_facts,
+    with_first_team,
     with_listed_times,
 )
 from p2pkit.core import LabError
 from p2pkit.runtime.files import replace_file
 
-VERSION = 3
+VERSION = 4
 
 RESTORE = (
     "restore it from a backup, with the output folder's *-path.txt and other text "
@@ -174,8 +175,9 @@ class Ledger:
             if not attempt.sightings or attempt.id != path.stem:
                 reason = f"{path} is damaged (it does not match its id): {RESTORE}"
                 raise LabError(reason)
-            self.attempts[attempt.id] = attempt
             fields = _read(path, OldAttempt)
+            attempt = with_first_team(attempt, fields)
+            self.attempts[attempt.id] = attempt
             if fields.sightings[0].fit is not None:
                 old.append((attempt, fields))
         attempts, downloads = upgraded(old)

@@ -86,8 +86,9 @@ class OldEntry(msgspec.Struct, frozen=True):
         attempt = Attempt(result.lab, result.content, (sighting,), (result.student,))
         if self.is_own:
             return attempt
-        team = self.team
-        return structs.replace(attempt, students=team, is_group=True, first_team=team)
+        return structs.replace(
+            attempt, students=self.team, is_group=True, team_source="gradebook"
+        )
 
 
 class OldDecisions:
@@ -159,6 +160,18 @@ class OldAttempt(msgspec.Struct, frozen=True):
     """The same for an attempt."""
 
     sightings: tuple[OldFields, ...]
+    team_source: str | None = None  # None up to release 2.3
+    first_team: tuple[str, ...] | None = None  # empty if the roster gave the team
+
+
+def with_first_team(attempt: Attempt, old: OldAttempt) -> Attempt:
+    """Return an attempt with the first team that a release up to 2.3 has stored."""
+    if old.team_source is not None or not attempt.is_group:
+        return attempt
+    if old.first_team == ():
+        return structs.replace(attempt, team_source="shared")
+    team = old.first_team or attempt.students
+    return structs.replace(attempt, students=team, team_source="gradebook")
 
 
 class _Old(NamedTuple):

@@ -1,8 +1,8 @@
-"""Whose an attempt is: by today's tables, or as it was first read.
+"""Whose an attempt is.
 
-A stored team changes only with the lab's own table, since the roster's groups may be
-those of a later lab. It also holds for the group's other attempts at that lab. Likewise
-a stored student changes only by name and number in the lab's own table.
+A group's upload belongs to those who were in the group when it was first graded. Only
+the teacher changes that: in the table of names, or by giving the lab a gradebook of its
+own. A student's upload changes its owner only by name and number in that gradebook.
 """
 
 from collections import defaultdict
@@ -15,16 +15,11 @@ from msgspec import structs
 
 from p2pkit.classroom.grading.settings import Settings
 from p2pkit.classroom.grading.submissions.assignments import Assignments, titles
-from p2pkit.classroom.grading.submissions.attempts import Attempt
+from p2pkit.classroom.grading.submissions.attempts import Attempt, TeamSource
 from p2pkit.classroom.grading.submissions.platforms import Label
 from p2pkit.classroom.grading.submissions.register import Register, Unassigned, key_of
 from p2pkit.classroom.grading.submissions.times import unix_time
 from p2pkit.classroom.lab_files.rosters import STUDENT, revealed_ids
-
-OTHER_TEAM = (
-    "the team stays as it was first read, but the roster now has another; to confirm "
-    "or change it, set the lab's gradebook to a table with its groups"
-)
 
 KEPT = (
     "it stays assigned as it was first read, but now {}; give an id from the "
@@ -46,20 +41,25 @@ class Owners:
     ) -> None:
         self.register = register
         self.settings = settings
-        self._revealed = revealed_ids(register.sheets.values())
+        self._assignments = assignments
+        self._labs = {attempt.lab for attempt in filter(assignments.accepted, attempts)}
+        # By a stored id, today's: its case may change, and an anonymous one is revealed
+        tables = filter(None, [register.roster, *register.sheets.values()])
+        self._ids = {key_of(id_): id_ for table in tables for id_ in table.ids}
+        self._ids |= revealed_ids(register.sheets.values())
         self._labels: dict[str, list[Label]] = defaultdict(list)  # by lab
         self._labs_of_row: dict[str, set[str]] = defaultdict(set)
-        # As they are stored, by lab and by the name of the group or the submitter
-        self._teams: dict[tuple[str, str], tuple[str, ...]] = {}
+        self._team_uploads: dict[tuple[str, str], list[Attempt]] = defaultdict(list)
+        self._graded = self._graded_uploads(attempts)
+        # As they are stored, by lab and label
         self._owners: dict[tuple[str, str], tuple[str, ...]] = {}
         for attempt in sorted(attempts, key=attrgetter("sightings"), reverse=True):
             row = register.unbound_row(attempt.label, attempt.lab)
             self._labs_of_row[row].add(attempt.lab)
             self._labels[attempt.lab].append(attempt.label)
-            is_roster_group = attempt.is_group and not register.has_groups(attempt.lab)
-            if is_roster_group and assignments.accepted(attempt):
-                self._teams[_group(attempt)] = attempt.students
-            if attempt.is_own and not _is_inferred(attempt):
+            if attempt.label.team:
+                self._team_uploads[attempt.lab, attempt.label.team].append(attempt)
+            elif attempt.is_own and not _is_inferred(attempt):
                 self._owners[attempt.lab, attempt.label.text] = attempt.students
         # Blackboard's "Lab_jo_k" alone reads as "k"; others show where the title ends.
         labels = [
@@ -70,6 +70,15 @@ class Owners:
 
     def assigned(self, attempt: Attempt) -> Attempt:
         """Return an attempt with its students, or with the reason why it has none."""
+        assigned = self._by_label(attempt)
+        if not attempt.label.team or assigned.is_listed or not assigned.students:
+            return assigned
+        # A team of ILIAS has a folder for each member who has uploaded a file.
+        uploads = self._team_uploads[attempt.lab, attempt.label.team]
+        team = {id_ for upload in uploads for id_ in self._by_label(upload).students}
+        return structs.replace(assigned, students=tuple(sorted(team)))
+
+    def _by_label(self, attempt: Attempt) -> Attempt:
         label = attempt.label
         if students := self.register.listed(label, attempt.lab):
             return self._by_names(attempt, students)
@@ -114,50 +123,74 @@ class Owners:
         )
 
     def _by_roster(self, attempt: Attempt) -> Attempt:
+        first = self._graded.get((attempt.group, attempt.file))
+        if first is None or attempt.is_own:
+            return self._by_todays_tables(attempt)
+        source = first.team_source
+        if source != "gradebook":
+            today = self._by_todays_tables(_unassigned(attempt))
+            if today.team_source == "gradebook":
+                return today
+            if self._source(attempt.lab) == "roster":
+                source = "roster"
+        team = tuple(self._ids.get(key_of(id_), id_) for id_ in first.students)
+        return structs.replace(
+            _unassigned(attempt), students=team, is_group=True, team_source=source
+        )
+
+    def _graded_uploads(
+        self, attempts: Sequence[Attempt]
+    ) -> dict[tuple[tuple[str, str], str], Attempt]:
+        """Return the uploads that have their team, by group and file.
+
+        The key is not their id, which changes if the group is renamed.
+        """
+        graded = [attempt for attempt in attempts if attempt.team_source]
+        stored = {key_of(id_) for attempt in graded for id_ in attempt.students}
+        if stored.isdisjoint(self._ids):  # the roster has another column of ids
+            return {}
+        return {(attempt.group, attempt.file): attempt for attempt in graded}
+
+    def _by_todays_tables(self, attempt: Attempt) -> Attempt:
         register = self.register
         label = attempt.label
         lab = attempt.lab
-        attempt = self._as_stored(attempt)
+        owner = self._owners.get((lab, label.text))
+        if owner and not attempt.students:
+            attempt = structs.replace(_unassigned(attempt), students=owner)
         try:
             students = tuple(register.students(label, lab, self._labels[lab]))
         except Unassigned as error:
             return self._unmatched(attempt, str(error))
         is_moved = {*map(key_of, students)} != {*map(key_of, attempt.students)}
-        if attempt.is_group and not register.has_groups(lab):
-            if is_moved:
-                return structs.replace(attempt, problem=OTHER_TEAM)
-            return structs.replace(attempt, students=students, problem="")  # their case
-        has_owner = (lab, label.text) in self._owners
-        if has_owner and is_moved and lab not in register.assignments(label):
+        if owner and is_moved and lab not in register.assignments(label):
             problem = KEPT.format(f"it matches {' and '.join(students)}")
             return structs.replace(attempt, problem=problem)
-        is_group = register.is_group(label, lab)
-        if is_group and label.platform == "moodle" and self._is_shared(label, lab):
+        attempt = _unassigned(attempt)
+        if not register.is_group(label, lab):
+            return structs.replace(attempt, students=students)
+        if label.platform == "moodle" and self._is_shared(label, lab):
             problem = f"several groups are called {label.name!r}"
-            return structs.replace(_unassigned(attempt), problem=problem)
-        team = students if is_group and register.has_groups(lab) else ()
-        first = [self._revealed.get(key_of(id_), id_) for id_ in attempt.first_team]
-        return structs.replace(
-            _unassigned(attempt),
-            students=students,
-            is_group=is_group,
-            first_team=tuple(first or team),
+            return structs.replace(attempt, problem=problem)
+        # It gets no grade at another lab's assignment, or with a worksheet without it.
+        is_graded = self._assignments.accepted(attempt) and (
+            register.time_of(label, students, lab) != ""
         )
+        source = self._source(lab) if is_graded else ""
+        return structs.replace(
+            attempt, students=students, is_group=True, team_source=source
+        )
+
+    def _source(self, lab: str) -> TeamSource:
+        """Return which table has a lab's groups today."""
+        if self.register.has_groups(lab):
+            return "shared" if self.settings.shares_gradebook(lab) else "gradebook"
+        is_alone = self._labs == {lab} and not self.register.borrows_worksheet(lab)
+        return "roster" if is_alone else "shared"
 
     def _is_shared(self, label: Label, lab: str) -> bool:
         namesakes = (other for other in self._labels[lab] if other.name == label.name)
         return any(other.number != label.number for other in namesakes)
-
-    def _as_stored(self, attempt: Attempt) -> Attempt:
-        """Give a new attempt the students of its submitter's earlier attempts."""
-        if attempt.students:
-            return attempt
-        team = self._teams.get(_group(attempt))
-        if team and not self.register.knows(attempt.label):
-            return structs.replace(_unassigned(attempt), students=team, is_group=True)
-        if owner := self._owners.get((attempt.lab, attempt.label.text)):
-            return structs.replace(_unassigned(attempt), students=owner)
-        return attempt
 
     def _unmatched(self, attempt: Attempt, why: str) -> Attempt:
         if not attempt.students:
@@ -185,8 +218,3 @@ def _is_inferred(attempt: Attempt) -> bool:
     with suppress(Unassigned):
         return (*Register().students(attempt.label, attempt.lab),) == attempt.students
     return False
-
-
-def _group(attempt: Attempt) -> tuple[str, str]:
-    label = attempt.label
-    return attempt.lab, label.logins[-1] if label.logins else label.name or label.text

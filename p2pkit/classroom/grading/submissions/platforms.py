@@ -52,8 +52,16 @@ NAME_PATTERNS: Mapping[Platform, re.Pattern[str]] = {
         r" ?- (?P<when>[^-]*\d{4}[^-]*?)( ?- (?P<own>.*))?", re.DOTALL,
     ),
     # The folder "Lovelace_Ada_alovelace_4711": last name, first name, login, user id.
-    "ilias": re.compile(r"(?P<text>(?P<name>[^_]+(_[^_]*){2,})_(?P<number>\d+))"),
+    # A letter beyond Latin-1 becomes "__".
+    "ilias": re.compile(r"(?P<text>(?P<name>[^_]*(_[^_]*){2,})_(?P<number>\d+))"),
 }  # fmt: skip
+
+ILIAS_UPLOAD = re.compile(
+    r"(?P<late>Late Submission - |Versp(ae|ä)tete Abgabe - )?"
+    r"(?P<stem>.*?)( \((?P<number>\d{1,3})\))?(?P<suffix>\.[^.]*)?",
+    re.DOTALL,
+)
+"""A file in a student's folder; ILIAS numbers the second upload of a name."""
 
 COLUMNS = {
     "Canvas": re.compile(r"(?P<name>.+) \(\d+\)"),
@@ -96,6 +104,30 @@ class Label(NamedTuple):
     attempt: str = ""  # Canvas's attachment id, which grows with time
     entry: str = ""  # the whole name of the file or folder
     own: str = ""  # the part of that name that the student chose
+    team: str = ""  # ILIAS's folder around those of a team's members
+
+    @property
+    def upload_number(self) -> int:
+        """A number that grows with a submitter's uploads; 0 if there is none."""
+        if self.platform == "ilias" and self.own:
+            return int(_ilias_upload(self.own)["number"] or 1)
+        return int(self.attempt or 0)
+
+    @property
+    def marks_late_work(self) -> bool:
+        """Whether the work is punctual unless `is_late`."""
+        if self.platform != "ilias":
+            return self.platform == "canvas"
+        # Another language's mark is not read, and release 2.3 stored no file's name.
+        return bool(self.own) and " - " not in self.own
+
+    def replaces(self, other: Label) -> bool:
+        """Return whether ILIAS has numbered this as a later upload of another file."""
+        if self.platform != "ilias" or self.text != other.text:
+            return False
+        ours, theirs = (_ilias_upload(label.own) for label in (self, other))
+        is_same_name = ours.group("stem", "suffix") == theirs.group("stem", "suffix")
+        return is_same_name and self.upload_number > other.upload_number
 
     @property
     def is_test_student(self) -> bool:
@@ -135,6 +167,17 @@ def labels_of(
         labels |= _labeled(best, readings[best])
         del forms[best]
     return labels
+
+
+def ilias_label(label: Label, name: str) -> Label:
+    """Return the label of one upload in a student's folder."""
+    return label._replace(own=name, is_late=bool(_ilias_upload(name)["late"]))
+
+
+def _ilias_upload(name: str) -> re.Match[str]:
+    match = ILIAS_UPLOAD.fullmatch(name)
+    assert match, "every part is optional"
+    return match
 
 
 def parse_time(text: str) -> datetime | None:

@@ -137,6 +137,11 @@ class Register:
         """Return the students in the groups that a label may name."""
         return set[str]().union(*self._groups_named(label, slug).values())
 
+    def remaining(self, label: Label, team: Sequence[str], slug: str) -> list[str]:
+        """Return those of an upload's team whom the lab's table has in its group."""
+        members = self.members(label, slug) if self.has_groups(slug) else {*team}
+        return [student for student in team if student in members]
+
     def has_groups(self, slug: str) -> bool:
         """Return whether a lab's own table lists groups."""
         return bool(self._groups.get(slug))
@@ -207,6 +212,7 @@ class Register:
         if not self.time_of(label, students, slug):
             return ""
         statuses = self._statuses[self._table(slug)]
+        students = self.remaining(label, students, slug) or students
         return " - ".join(statuses.get(student, "") for student in students)
 
     def worksheet(self, slug: str, labels: Iterable[Label]) -> Roster | None:
@@ -298,14 +304,15 @@ class Register:
     def _ilias_matches(self, label: Label) -> set[str]:
         """Match ``last_first_login``, in which each part may have underscores."""
         words = label.name.split("_")
-        if len(words) == 3 and (by_login := self._lookup("login", words[2])):
-            return by_login
-        matches: set[str] = set()
-        for cut in range(2, len(words)):
-            name = " ".join(words[:cut])
-            login = "_".join(words[cut:])
-            matches |= self._lookup("login", login) & self._by_name(name)
-        return matches
+        for cut in range(2, len(words)):  # the longest login first
+            matches = self._lookup("login", "_".join(words[cut:]))
+            name = "_".join(words[:cut])
+            # A single underscore parts the two names; several stand for a letter.
+            if re.sub(r"__+", "", name).count("_") > 1:
+                matches &= self._by_name(name)
+            if matches:
+                return matches
+        return set()
 
     def _lookup(self, kind: str, text: str) -> set[str]:
         return set(self._index.get((kind, key_of(text)), ())) if text else set()

@@ -5,7 +5,8 @@ stands for the submission when attempts are compared. The others are its *spares
 
 On every platform the `Substance` decides, and a notebook beats a file that cannot be
 read. Then the name decides, which the teacher must confirm: ``lab-2.ipynb`` beats
-``lab.ipynb``, which beats a copy such as ``lab (1).ipynb``.
+``lab.ipynb``, which beats a copy such as ``lab (1).ipynb``. On ILIAS, such a number
+marks a later upload, which wins.
 """
 
 import re
@@ -70,7 +71,9 @@ def name_rank(name: str) -> tuple[bool, int]:
 def preference(attempt: Attempt, sighting: Sighting) -> tuple[int, ...]:
     """Return the key by which the highest file of a submission stands for it."""
     rank = name_rank(PurePath(sighting.path).name)
-    return substance(attempt), bool(attempt.content), *rank, -sighting.place
+    label = sighting.label
+    number = label.upload_number if label.platform == "ilias" else 0
+    return substance(attempt), bool(attempt.content), number, *rank, -sighting.place
 
 
 def first_by_name(attempts: Sequence[Attempt]) -> list[Attempt]:
@@ -108,9 +111,10 @@ def split_spares(
             beaten[attempt.id] |= {
                 PurePath(seen.path).name
                 for other, seen in files
-                if other.id != attempt.id
+                if other.file != attempt.file
                 and other.id not in ignored
                 and substance(other) > Substance.HANDOUT
+                and not sighting.label.replaces(seen.label)
             }
             if len(files) == 1:
                 beaten[attempt.id].update(sighting.rivals)
@@ -136,7 +140,8 @@ def _by_submission(attempts: Sequence[Attempt]) -> list[list[_File]]:
             if intact.get(file, -1) >= sighting.file_time:
                 continue
             label = sighting.label
-            submitter = label.text or attempt.students  # 0.1.0 stored no labels
+            # Release 0.1.0 stored no labels.
+            submitter = label.team or label.text or attempt.students
             first = sighting.beside if sighting.place else attempt.content
             key = attempt.lab, submitter, label.when, sighting.download, first
             submissions[key].append((attempt, sighting))

@@ -54,8 +54,8 @@ class Upload(NamedTuple):
 
     attempt: Attempt
     time: Interval | None  # None if its platform gives no times
-    number: int = 0  # Canvas's upload number
-    is_late: bool = False  # Canvas's mark
+    number: int = 0  # see `upload_number`
+    is_late: bool = False  # the mark of Canvas or ILIAS
     date: float = 0.0  # of its first copy, or in Moodle's zip; 0 if it is unknown
     doubt: str = ""  # why the time is not exact, and what to do
     status: str = ""  # in Moodle's worksheet
@@ -133,8 +133,8 @@ def _has_none_between(first: Upload, last: Upload, others: Sequence[Upload]) -> 
 
 
 def upload_number(sighting: Sighting) -> int:
-    """Return Canvas's upload number, which grows with time; 0 on other platforms."""
-    return int(sighting.label.attempt or 0)
+    """Return the upload number of Canvas or ILIAS; 0 on other platforms."""
+    return sighting.label.upload_number
 
 
 def file_date(sighting: Sighting, settings: Settings) -> float:

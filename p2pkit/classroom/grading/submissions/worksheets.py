@@ -7,12 +7,14 @@ that. An earlier time is from an old worksheet. A later one may be that of a fil
 the zip lacks, so it gives only an interval. The ledger keeps every listed time.
 
 The date at which the teacher saved a zip gives no penalty. It only shows that a later
-action is not in it, and that work without a listed time was punctual. If a class's
-files share one date, unpacking has replaced Moodle's; then only the date of the
-worksheet's file can show that the worksheet is not the older one.
+action is not in it, and that work without a listed time was punctual. A copy has a
+later date, so where a class's times are those of its files, any time after the zip's
+newest file may be that of a new upload. If a class's files share one date, unpacking
+has replaced Moodle's; then only the date of the worksheet's file can show that the
+worksheet is not the older one.
 """
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from math import inf
 from typing import NamedTuple
@@ -58,6 +60,12 @@ LATER_ACTION = (
 
 LATER_UPLOAD = (
     "the worksheet has a later submission than the download; grade a new download"
+)
+
+MAYBE_REPLACED = (
+    "the worksheet's time follows every file in the zip, so there may be a newer "
+    "upload; grade a new download, and if that has the same file, state its time with "
+    "--downloaded"
 )
 
 NOT_LISTED = (
@@ -140,6 +148,8 @@ class Worksheets:
             lab: ServerClock([s for s in labs[lab] if s.download in ids], settings)
             for lab in labs
         }
+        self._attempts = [*_from_moodle(attempts)]
+        self._is_by_upload: dict[str, bool] = {}  # by lab; see `_times_are_uploads`
 
     def paired(self, attempt: Attempt) -> Attempt:
         """Return an attempt with today's worksheet's time, for the ledger to keep."""
@@ -147,7 +157,7 @@ class Worksheets:
         path = self.settings.lab(attempt.lab).gradebook or self.settings.roster
         if not (when and path and parse_time(when)):
             return attempt
-        status = self.register.status_of(attempt.label, attempt.students, attempt.lab)
+        status = self.status_today(attempt)
         is_old = any(seen.download in self._outdated for seen in attempt.sightings)
         saved_s = NO_DATE_S if is_old else path.stat().st_mtime
         added = {
@@ -179,10 +189,28 @@ class Worksheets:
         versions = self._versions(_from_moodle(upload.attempt for upload in uploads))
         if text is None or not versions:
             return ""
-        if not text:
-            return NOT_LISTED
-        saved_s = max(version.saved_s for version in versions)
-        return LATER_UPLOAD if unix_time(text, self.settings) > saved_s else ""
+        return self._why_replaced(text, versions) if text else NOT_LISTED
+
+    def status_today(self, attempt: Attempt) -> str:
+        """Return an attempt's status in today's worksheet, if that lists it."""
+        if not self._listed_today(attempt):
+            return ""
+        return self.register.status_of(attempt.label, attempt.students, attempt.lab)
+
+    def leavers(self, attempt: Attempt) -> set[str]:
+        """Return those of a group's upload who are in another group today, or none."""
+        if not attempt.is_group:
+            return set()
+        remaining = self.register.remaining(
+            attempt.label, attempt.students, attempt.lab
+        )
+        return {*attempt.students} - {*remaining}
+
+    def lacks_upload(self, attempts: Sequence[Attempt]) -> bool:
+        """Return whether today's members of a group have a time after its downloads."""
+        versions = self._versions(_from_moodle(attempts))
+        texts = (self.register.time_of(each.label, (), each.lab) for each in attempts)
+        return any(self._why_replaced(text, versions) for text in texts if text)
 
     def unreadable_time(self, attempt: Attempt) -> str:
         """Return what to do if an attempt has a time that cannot be read."""
@@ -191,6 +219,51 @@ class Worksheets:
             return ""
         advice = "use an English download that no spreadsheet has saved"
         return f"the time {when!r} has an unknown or ambiguous format; {advice}"
+
+    def _why_replaced(self, listed: str, versions: Sequence[_Version]) -> str:
+        """Return the sign, if any, that a listed time is of a file in no download."""
+        listed_s = unix_time(listed, self.settings)
+        if listed_s > max(version.saved_s for version in versions):
+            return LATER_UPLOAD
+        attempts = [version.attempt for version in versions]
+        is_later = listed_s > self._made_after_s(attempts) + SAVING_S
+        is_sign = is_later and self._times_are_uploads(attempts[0].lab)
+        return MAYBE_REPLACED if is_sign else ""
+
+    def _made_after_s(self, attempts: Sequence[Attempt]) -> float:
+        """Return a time that the newest download with some attempts did not precede."""
+        times = []
+        for attempt in attempts:
+            for seen in attempt.sightings:
+                times.append(self._version(attempt, seen).held_s)
+                download = self.downloads.get(seen.download)
+                if download and download.newest and not download.is_stated:
+                    times.append(self._clocks[attempt.lab].likely(download.newest))
+        return max(times)
+
+    def _times_are_uploads(self, lab: str) -> bool:
+        """Return whether most listed times are those of files, and not of clicks."""
+        if lab not in self._is_by_upload:
+            by_submitter = defaultdict(list)
+            for attempt in self._attempts:
+                if attempt.lab == lab:
+                    by_submitter[attempt.submitter].append(attempt)
+            votes = Counter(map(self._is_time_of_upload, by_submitter.values()))
+            # One agreement may be a click within the minute of an upload.
+            self._is_by_upload[lab] = votes[True] > max(1, votes[False])
+        return self._is_by_upload[lab]
+
+    def _is_time_of_upload(self, attempts: list[Attempt]) -> bool | None:
+        """Return whether a submitter's time is her file's; None if no zip can tell."""
+        last = self._versions(attempts)[-1]
+        listed_s = unix_time(self._listed_today(last.attempt) or "", self.settings)
+        if any(DRAFT.search(time.status) for time in self._listed(last.attempt)):
+            return False  # the assignment has a button to submit
+        is_after_zip = listed_s > last.held_s + SAVING_S
+        is_before_file = _Listed(listed_s, "", 0).is_before(last.date)
+        if is_after_zip or is_before_file or not last.is_dated:
+            return None
+        return listed_s <= last.date + SAVING_S
 
     def _uploads_of(self, version: _Version, times: list[_Listed]) -> Iterator[Upload]:
         """Yield an upload for each time that may be a version's, or one without."""
@@ -281,6 +354,8 @@ class Worksheets:
         """Return the time in today's worksheet; see `Register.time_of`."""
         if not attempt.is_own and attempt.lab not in self.register.sheets:
             return None  # the roster may be another assignment's worksheet
+        if self.leavers(attempt) == {*attempt.students} and attempt.is_group:
+            return None  # their rows are about their new groups
         return self.register.time_of(attempt.label, attempt.students, attempt.lab)
 
 

@@ -179,7 +179,7 @@ def test_a_file_in_another_assignment_replaces_no_grade(term: Term) -> None:
 @pytest.mark.parametrize("group", ["G_01", "A/B: it's", "Rot & Blau"])
 @pytest.mark.parametrize("partner", [True, False])
 def test_a_team_stays_when_groups_are_mixed_anew(term: Term, group, partner) -> None:
-    term.accept("attempt", "teams")
+    term.accept("teams")  # the roster is a worksheet
     term.write("course.toml", NOT_DUE)
     rows = {"ada": group, "ben": group * partner, "cem": "other"}
     term.worksheet("sheet.csv", 11, {it: (one, ON_TIME) for it, one in rows.items()})
@@ -188,12 +188,11 @@ def test_a_team_stays_when_groups_are_mixed_anew(term: Term, group, partner) -> 
     )
     term.worksheet("sheet.csv", 21, dict.fromkeys(rows, (group, AFTER_DOWNLOAD)))
 
-    assert "the team stays" in term.grade("a.zip")
+    assert "cem joined" in term.grade("a.zip")
     assert term.points() == dict.fromkeys(["ada", "ben"][: 1 + partner], 8)
 
 
 def test_pairs_of_a_later_lab_do_not_change_an_earlier_one(term: Term) -> None:
-    term.accept("teams")
     everyone = dict.fromkeys(["ada", "ben", "cem"], ("", ON_TIME))
     term.worksheet("sheet.csv", 11, everyone)
     term.write("course.toml", f'{SETTINGS}pairs = [["ada", "ben"]]')
@@ -501,7 +500,8 @@ def test_a_final_grade_applies_while_the_attempt_is_undecided(term: Term) -> Non
     term.grade("a.zip", term.download("b.zip", {ADA: notebook(20)}), status=1)
     term.write("hand.csv", f"student,lab,points,adjust\nada,{SLUG},7,\nada,{SLUG},,1")
 
-    assert f"ada.{SLUG}" not in term.grade("--overrides", "hand.csv")
+    term.grade("--overrides", "hand.csv")
+    assert f"ada.{SLUG}" not in term.read("report.txt")
     assert "(adjust 1) waits until" in term.grade("--explain", "ada")
     assert term.points() == {"ada": 7}
 

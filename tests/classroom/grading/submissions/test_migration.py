@@ -82,7 +82,8 @@ def test_a_changed_team_is_reported(term: Term) -> None:
     store(term, red, ("ada", "ben"))
     term.worksheet("sheet.csv", 700, dict.fromkeys(["ada", "cy"], ("Red", december(4))))
 
-    assert "ada and ben, and now gives ada and cy" in term.grade(moodle(term, red, 9))
+    assert "ben left and cy joined" in term.grade(moodle(term, red, 9))
+    assert term.points().keys() == {"ada", "ben"}
 
 
 @pytest.mark.parametrize(("day", "points"), [(3, 50), (9, 90)])

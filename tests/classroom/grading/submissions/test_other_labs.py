@@ -217,7 +217,7 @@ def test_a_student_who_left_casts_no_doubt_on_a_download(term: Term) -> None:
 
 
 @pytest.mark.slow
-def test_a_renewed_gradebook_that_changes_a_team_is_reported(term: Term) -> None:
+def test_a_renewed_gradebook_changes_no_team(term: Term) -> None:
     settings = f'{SETTINGS}labs.{SLUG}.gradebook = "a.csv"\n'
     groups = "ID number,Group\nada,Red\nben,{}\ncy,{}\ndi,Blue\n"
     term.write("course.toml", settings)
@@ -225,18 +225,7 @@ def test_a_renewed_gradebook_that_changes_a_team_is_reported(term: Term) -> None
     term.grade(teams(term, SLUG, "{}_{}_500_"))
 
     term.write("a.csv", groups.format("Blue", "Red"))
-    for _ in range(2):
-        assert (
-            "first gave the team ada and ben, and now gives ada and cy" in term.grade()
-        )
-    ids = {*re.findall(r"attempts: (\w+)", term.read("report.txt"))}
-    marks = "".join(f'attempts.{it} = "counts"\n' for it in ids)
-    term.write("course.toml", settings + marks)
-    assert "first gave" not in term.grade()
-
-    term.write("course.toml", settings)
-    term.write("a.csv", groups.format("Red", "Blue"))
-    assert "first gave" not in term.grade()
+    assert "ben left and cy joined" in term.grade()
     assert term.points() == {"ada": 90, "ben": 90, "cy": 10, "di": 10}
 
 

@@ -13,13 +13,12 @@ from tests.classroom.grading.uploads import (
 )
 
 
-def test_a_group_that_resubmits_keeps_its_team(course: Term) -> None:
-    course.accept("attempt")
+def test_a_new_upload_belongs_to_the_members_of_its_day(course: Term) -> None:
     course.write("r.csv", "id,name,Group\nada,A L,Red\nben,B M,Red\ncy,C N,Blue\n")
     course.grade(upload(course, "red_11_500_", 50))
     course.write("r.csv", "id,name,Group\nada,A L,Red\nben,B M,Blue\ncy,C N,Red\n")
-    assert "the team stays" in course.grade(upload(course, "red_12_600_", 100))
-    assert course.points() == {"ada": 100, "ben": 100}
+    assert "ben left and cy joined" in course.grade(upload(course, "red_12_600_", 100))
+    assert course.points() == {"ada": 100, "ben": 50, "cy": 100}
 
 
 @pytest.mark.parametrize("settings", [ROSTER, ""])
@@ -49,7 +48,6 @@ def test_an_id_repeated_in_a_row_of_names_is_no_team(course) -> None:
 
 @pytest.mark.parametrize(("first", "is_new"), [("", True), ('["ada", "ben"]', False)])
 def test_changed_pairs_are_compared_without_case(course, first, is_new) -> None:
-    course.accept("teams")
     course.write("course.toml", f"pairs = [{first}]\n")
     course.grade(upload(course, "ada/", 50))
     course.write("course.toml", 'pairs = [["Ada", "Ben"]]\n')
@@ -70,7 +68,7 @@ def test_stored_groups_follow_the_case_of_the_roster(course: Term) -> None:
     course.write("r.csv", "id,group\nada,Red\nben,Red\n")
     course.grade(upload(course, "Red_7_assignsubmission_file/", 50))
     course.write("r.csv", "id,group\nAda,Red\nBen,Red\n")
-    assert "the team stays" not in course.grade()
+    assert " left" not in course.grade()
     assert course.points() == {"Ada": 50, "Ben": 50}
 
 
