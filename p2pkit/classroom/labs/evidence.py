@@ -5,7 +5,7 @@ from typing import Any
 
 from msgspec.structs import asdict, astuple, replace
 
-from p2pkit.core import LabError
+from p2pkit.core import LabError, Record
 from p2pkit.harness import Finding, OneNode, Run, Verdict
 from p2pkit.harness.scenarios.comparison import seen_in as seen_in
 from p2pkit.harness.scenarios.findings import Witnessed
@@ -34,12 +34,12 @@ def quoted(
     run: Run,
     entries: Sequence[Entry],
     before: Sequence[str] = (),
-    after: Sequence[str] = (),
+    records: Sequence[Record] = (),
 ) -> tuple[str, ...]:
     """Return the last of some messages of a run as a log; a replay begins at them."""
     shown = list(entries[-LAST_EVENTS:])
     gap = [gap_line(len(entries) - len(shown))] if len(entries) > len(shown) else []
-    events = *before, *gap, *run._lines(shown, []), *after
+    events = *before, *gap, *run._lines(shown, list(records))
     run._excerpts_s[events] = shown[0].at_s if shown else 0.0
     return events
 

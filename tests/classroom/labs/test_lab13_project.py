@@ -264,16 +264,14 @@ def test_a_wrong_lookup_is_shown_with_the_rule_that_it_breaks_and_its_queries(
     assert finding.claim.startswith(claim)
     assert fault in finding.measured
     (key,) = re.findall("[0-9a-f]{40}", finding.measured)
-    assert {*re.findall(r"target=(\d+)", "".join(verdict.events))} == {
-        str(int(key, 16))
-    }
+    assert {*re.findall(r"target=(\w+)", "".join(verdict.events))} == {key}
 
 
 def test_the_log_of_an_attack_shows_its_datagrams() -> None:
     verdict = verdict_after_edit("8.1", "= 60, 50", "= 600, 50")
 
     assert verdict.share < 1
-    assert "FindNode(" in "".join(verdict.events)
+    assert "find_node(" in "".join(verdict.events)
 
 
 def test_replays_the_run_whose_log_ends_at_an_early_failure() -> None:

@@ -1,7 +1,7 @@
 """The checks of the term project, stage by stage."""
 
 from collections import Counter
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from functools import partial, wraps
 from itertools import count, product
@@ -9,10 +9,26 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from p2pkit.classroom.labs._advice import builds_on
+from p2pkit.classroom.labs._advice import NOT_TESTED, builds_on
 from p2pkit.classroom.labs._runs import also_visible, verdict_on
-from p2pkit.classroom.labs.check import Case, Judge, check, essential, together
-from p2pkit.classroom.labs.evidence import seen_in
+from p2pkit.classroom.labs.check import (
+    Case,
+    Judge,
+    check,
+    deduction,
+    essential,
+    together,
+)
+from p2pkit.classroom.labs.lab13_project.findings import (
+    Fault,
+    explained,
+    on_command,
+    on_lookups,
+    on_test,
+    with_causes,
+    with_exchanges,
+)
+from p2pkit.classroom.labs.lab13_project.log import Command
 from p2pkit.classroom.labs.lab13_project.testbed import (
     K,
     Testbed,
@@ -26,16 +42,11 @@ from p2pkit.core.driver import seeded
 from p2pkit.core.libraries import bencode
 from p2pkit.core.value_text import counted
 from p2pkit.harness import Bands, Finding, Run, Subject, Verdict, apart, ask
-from p2pkit.harness.conformance.kademlia import KRPC, KrpcPeer
+from p2pkit.harness.conformance.kademlia import KRPC, OUR_ID, KrpcPeer
 from p2pkit.harness.conformance.rules import Deviation
-from p2pkit.harness.scenarios.comparison import (
-    Text,
-    abridged,
-    compare,
-    mismatch,
-    returns,
-)
+from p2pkit.harness.scenarios.comparison import abridged, mismatch, returns
 from p2pkit.harness.scenarios.findings import in_turn
+from p2pkit.harness.scenarios.message_journal import Entry
 from p2pkit.protocols.kademlia import krpc
 from p2pkit.protocols.kademlia.messages import Error, GetPeers, Ping, Query, Reply
 
@@ -67,54 +78,63 @@ def _also_simulated(what: str, **given: Any) -> Callable[[Judge], Judge]:
     return decorate
 
 
-def _rule(
-    bed: Testbed, claim: str, test: Callable[..., Any], *args: Any, expected: str = ""
-) -> Finding:
-    """Judge a test of the node, which returns or raises what is wrong."""
-    try:
-        problem = test(*args)
-    except Deviation as error:
-        problem = error
-    except RequestTimeout as error:
-        problem = str(error).rpartition(": ")[0]  # without the advice for `conform`
-    return seen_in(bed.run, ask(claim, not problem, expected, problem or ""))
+def _verdict(bed: Testbed, findings: Sequence[Finding], *required: int) -> Verdict:
+    return verdict_on(bed.run, with_causes(essential(findings, *required)))
 
 
 def _conform(bed: Testbed, *words: str) -> list[Finding]:
     """For each phrase, apply the first `conform` rule whose claim contains it."""
     rules = (next(rule for rule in KRPC if word in rule.claim) for word in words)
-    return [_rule(bed, rule.claim, rule.ask, bed.client()) for rule in rules]
+    return [on_test(bed, rule.claim, rule.ask, bed.client()) for rule in rules]
 
 
-def _differs(what: str, addresses: list[str] | None, nodes: Iterable[Any]) -> str:
+def _differs(what: str, addresses: list[str], nodes: Iterable[Any]) -> str:
     """Describe how a result differs from the addresses of some nodes, in any order."""
-    if addresses is None:
-        return f"{what} gave no result in time"
     faults = mismatch(addresses, map(where, nodes))
     return faults and f"{what} gave {counted(len(addresses), 'result')}; {faults}"
 
 
+def _wrong_result(command: Command, nodes: Iterable[Any]) -> str:
+    """Describe how the result of a command differs from the addresses of some nodes."""
+    if command.result is None:
+        return command.outcome
+    return _differs(str(command), command.result, nodes)
+
+
 def _check_ping(claim: str, bed: Testbed, peer: Any, responds: bool = True) -> Finding:
-    result = bed.command("ping", peer)
-    actual = Text("no result in time") if result is None else result
+    ping = bed.command("ping", peer)
     expected = [where(peer)] if responds else []
-    what = f"`ping {where(peer)}` gave"
-    return seen_in(bed.run, compare(claim, what, actual, expected))
+    holds = ping.result == expected
+    # A line without the number may mean that it has given up.
+    needs_result = responds or bool(ping.printed)
+    return on_command(
+        bed, claim, holds, expected, ping, where(peer), needs_result=needs_result
+    )
 
 
-def _most(claim: str, good: int, total: int, share: float, rule: str = "") -> Finding:
-    expected = f"{share:.0%} of {total}"
-    return ask(claim, good >= share * total, expected, f"{good} of {total}", rule)
+def _check_ended(bed: Testbed, claim: str, commands: list[Command]) -> Finding:
+    """Require that each command prints its number, and no more."""
+    wrong = next((command for command in commands if command.result != []), None)
+    if wrong is None:
+        return ask(claim, True)
+    expected = f"the line '{wrong.number}'"
+    return on_command(bed, claim, False, expected, wrong, needs_result=False)
 
 
-def _check_faults(claim: str, faults: list[str], total: int, share: float) -> Finding:
-    """Require that a share of some lookups is right; show the first that is not."""
-    good = total - len(faults)
-    measured = "; ".join([f"{good} of {total} lookups are right", *faults[:1]])
-    return ask(claim, good >= share * total, f"{share:.0%} of {total}", measured)
+def _misses(bed: Testbed, published: dict[int, str]) -> list[Fault]:
+    """Look up torrents; return each lookup that gives other than the announced peer."""
+    lookups = bed.commands(f"get_peers {key:040x}" for key in published)
+    return [
+        Fault(f"{lookup.outcome}, not {[peer]}", lookup)
+        for lookup, peer in zip(lookups, published.values(), strict=True)
+        if {*lookup.addresses} != {peer}
+    ]
 
 
-_check_found = partial(_check_faults, "`get_peers` gives the announced peer")
+def _check_found(
+    bed: Testbed, misses: list[Fault], total: int, share: float
+) -> Finding:
+    return on_lookups(bed, "`get_peers` gives the announced peer", misses, total, share)
 
 
 def _contacts(
@@ -131,11 +151,12 @@ def _misnamed(bed: Testbed, method: bytes, kept: list[Any], *keys: int) -> str:
     """Describe how the nodes named for a key differ from the closest of `kept`."""
     # The client's bucket is full, so that it cannot become one of the closest.
     far_id = (bed.node.me.id ^ 1 << 159).to_bytes(20)
-    named = {key: _contacts(bed.client(), key, method, id=far_id) for key in keys}
-    return max(
-        _differs(f"{method.decode()} {key:040x}", named[key], bed.closest(key, kept))
-        for key in keys
-    )
+    for key in keys:
+        named = _contacts(bed.client(), key, method, id=far_id)
+        what = f"{method.decode()} {key:040x}"
+        if fault := _differs(what, named, bed.closest(key, kept)):
+            return fault
+    return ""
 
 
 def _names_silent_peer(bed: Testbed) -> str:
@@ -190,12 +211,32 @@ def converts(subject: Subject, case: Case) -> Verdict:
 def pings(subject: Subject, case: Case) -> Verdict:
     bed = Testbed(subject, case)
     silent = bed.puppet()
-    findings = [
-        _check_ping("`ping` gives a node that responds", bed, bed.peers[0]),
-        _check_ping("`ping` gives up on a silent node", bed, silent, False),
-        *_conform(bed, "a ping", "echoes", "unknown method"),
-    ]
-    return verdict_on(bed.run, essential(findings, 0, 2))
+    reaches = _check_ping("`ping` gives a node that responds", bed, bed.peers[0])
+    gives_up = _check_ping("`ping` gives up on a silent node", bed, silent, False)
+    responds, echoes, refuses = _conform(bed, "a ping", "echoes", "unknown method")
+    is_answered = responds.holds or responds.expected == NOT_TESTED
+    echoes = builds_on(is_answered, "its response to a ping is wrong", echoes)
+    findings = [reaches, gives_up, responds, echoes, refuses]
+    if responds.holds:
+        tests = {
+            "a response has the node's own id": _has_other_id,
+            "keys that it does not know are ignored": _refuses_unknown_keys,
+        }
+        findings += [deduction(on_test(bed, *test, bed)) for test in tests.items()]
+    return _verdict(bed, findings, 0, 2)
+
+
+def _has_other_id(bed: Testbed) -> str:
+    given = bed.node.me.id.to_bytes(20)
+    sent = bed.client().reply(b"ping").get(b"id")
+    return "" if sent == given else f"its id is {given!r}, and it sent {sent!r}"
+
+
+def _refuses_unknown_keys(bed: Testbed) -> str:
+    arguments = {b"id": OUR_ID, b"want": [b"n4"]}
+    query = {b"t": b"aa", b"y": b"q", b"q": b"ping", b"a": arguments, b"v": b"LT01"}
+    is_answered = bed.client().send(bencode(query), b"aa").get(b"y") == b"r"
+    return "" if is_answered else "a ping with the keys `v` and `want` gets an error"
 
 
 @stage("3.1", "The routing table keeps eight nodes a bucket", points=8, size=60)
@@ -205,8 +246,11 @@ def keeps_buckets(subject: Subject, case: Case) -> Verdict:
     bed.command("ping", bed.puppet())
     kept = _introduce(bed)
     claim = "`table` gives the first eight nodes that responded in each bucket, once"
-    finding = _rule(bed, claim, _differs, "`table`", bed.command("table"), kept)
-    return verdict_on(bed.run, [finding])
+    table = bed.command("table")
+    fault = _wrong_result(table, kept)
+    odd = min({*table.addresses} ^ {*map(where, kept)}, default="")
+    finding = explained(bed, ask(claim, not fault, "", fault), Fault(fault, table, odd))
+    return _verdict(bed, [finding])
 
 
 @stage("4.1", "The node answers find_node with good nodes", points=6, size=40)
@@ -216,7 +260,9 @@ def answers_find_node(subject: Subject, case: Case) -> Verdict:
     own = bed.node.me.id
     closest = partial(_misnamed, bed, b"find_node", kept)
     keys = bed.key(), bed.key(), own ^ 1 << 159, own ^ 1 << 156
-    findings = [_rule(bed, "the response has the eight closest nodes", closest, *keys)]
+    findings = [
+        on_test(bed, "the response has the eight closest nodes", closest, *keys)
+    ]
     ping = krpc.write(Ping(b"aa", near := own ^ 1 << 100, False))
     new = bed.puppet(
         lambda puppet, query: (puppet.respond(query), puppet.send(ping)), near
@@ -224,15 +270,17 @@ def answers_find_node(subject: Subject, case: Case) -> Verdict:
     new.send(ping)
     bed.wait(5.0)
     kept.append(new.ctx)
-    good = _rule(bed, "a node that sent a query becomes good", closest, own)
+    good = on_test(bed, "a node that sent a query becomes good", closest, own)
     findings.append(builds_on(findings[0].holds, "its responses are wrong", good))
     claim = "pings with a node that pings back come to an end"
     heard = len(new.inbox)
-    findings.append(ask(claim, heard <= 20, "at most 20 datagrams in 5 s", heard))
+    ends = ask(claim, heard <= 20, "at most 20 datagrams in 5 s", heard)
+    findings.append(with_exchanges(bed, ends, bed.messages_with(where(new))))
     claim = "a peer that never responds is not returned as a contact"
-    findings.append(_rule(bed, claim, _names_silent_peer, bed))
+    silent = on_test(bed, claim, _names_silent_peer, bed)
+    findings.append(builds_on(findings[0].holds, "its responses are wrong", silent))
     findings += _conform(bed, "missing argument")
-    return verdict_on(bed.run, essential(findings, 0))
+    return _verdict(bed, findings, 0)
 
 
 @routing("5.1", "An iterative lookup finds the closest nodes", points=10, size=150)
@@ -240,47 +288,46 @@ def looks_up(subject: Subject, case: Case) -> Verdict:
     bed = Testbed(subject, Case(case.parameters, case.seed, {"size": 1}))
     ended = [bed.command("join", bed.puppet()), bed.command(f"find_node {1:040x}")]
     ended.append(bed.command("join", bed.peers[0]))
+    claim = "`join` and `find_node` print their number, also if no node responds"
+    ends = _check_ended(bed, claim, ended)
     bed = Testbed(subject, case, is_joined=True)
     me = bed.node.me
     keys = [bed.key() for _ in range(20)]
-    faults = []  # each with the claim that it breaks, and its key
-    right = "`find_node` gives the eight closest nodes"
-    near = {*map(where, bed.closest(me.id))} & {*(bed.command("table") or ())}
-    results = bed.commands(f"find_node {key:040x}" for key in keys)
-    sent = bed.sent()
-    for key, result in zip(keys, results, strict=True):
-        asked = {entry.peer for entry in sent if key_of(entry.message) == key}
-        what = f"`find_node {key:040x}`"
-        closest = bed.closest(key)
-        unasked = [where(peer) for peer in closest if peer.name not in asked]
-        if fault := _differs(what, result, closest):
-            faults.append((right, fault, key))
-        elif unasked:
-            fault = f"{what} did not query {unasked}"
-            faults.append(("a lookup queries each node of its result", fault, key))
-        elif len(asked) > 40:
-            fault = f"{what} queried {len(asked)} nodes"
-            faults.append(("a lookup queries at most 40 nodes", fault, key))
-    claim, _, wrong_key = faults[0] if faults else (right, "", 0)
-    lookups = _check_faults(claim, [x for _, x, _ in faults], len(keys), 0.9)
+    table = bed.command("table")
+    near = len({*map(where, bed.closest(me.id))} & {*table.addresses})
+    claim = "`join` finds the closest neighbors"
+    joins = ask(claim, near >= 0.75 * K, f"75% of {K}", f"{near} of {K} in `table`")
+    fault = Fault("", table if table.result is None else bed.joining)
+    lookups = bed.commands(f"find_node {key:040x}" for key in keys)
+    faults = [*filter(None, map(partial(_lookup_fault, bed, bed.sent()), lookups))]
     end = where(bed.trail(key := me.id ^ 1 << 120)[-1])
-    walked = bed.command(f"find_node {key:040x}") or []
-    gave = f"`find_node {key:040x}` gave {abridged(walked)}"
+    walk = bed.command(f"find_node {key:040x}")
     own = where(bed.node)
+    reaches = "a lookup reaches a node five hops away"
+    omits = "it leaves itself out"
     findings = [
-        lookups,
-        ask("a lookup reaches a node five hops away", end in walked, end, gave),
-        _most("`join` finds the closest neighbors", len(near), K, 0.75),
-        ask("it leaves itself out", own not in walked, f"not {own}", gave),
-        compare(
-            "`join` and `find_node` print their number, also if no node responds",
-            "`join` to a silent node, `find_node`, and `join` to a live node gave",
-            [Text("no line") if result is None else result for result in ended],
-            [[], [], []],
-        ),
+        on_lookups(bed, "`find_node` gives the eight closest nodes", faults, 20, 0.9),
+        on_command(bed, reaches, end in walk.addresses, end, walk),
+        explained(bed, joins, fault),
+        on_command(bed, omits, own not in walk.addresses, f"not {own}", walk),
+        ends,
     ]
-    verdict = verdict_on(bed.run, essential(findings, 0, 1))
-    return verdict if lookups.holds else replace(verdict, events=bed.log_of(wrong_key))
+    return _verdict(bed, findings, 0, 1)
+
+
+def _lookup_fault(bed: Testbed, sent: list[Entry], lookup: Command) -> Fault | None:
+    key = int.from_bytes(lookup.key)
+    asked = {entry.peer for entry in sent if key_of(entry.message) == key}
+    closest = bed.closest(key)
+    if text := _wrong_result(lookup, closest):
+        return Fault(text, lookup)
+    if unasked := [where(peer) for peer in closest if peer.name not in asked]:
+        claim = "a lookup queries each node of its result"
+        return Fault(f"{lookup} did not query {unasked}", lookup, claim=claim)
+    if len(asked) > 40:
+        claim = "a lookup queries at most 40 nodes"
+        return Fault(f"{lookup} queried {len(asked)} nodes", lookup, claim=claim)
+    return None
 
 
 @stage("6.1", "The node stores peers with valid tokens", points=8, size=12,
@@ -294,7 +341,6 @@ def checks_tokens(subject: Subject, case: Case) -> Verdict:
         forged = _token(twin.client(), bytes(20))
     bed = Testbed(subject, case)
     owner = bed.client()
-    step_s = bed.config.minute_s / 2
 
     def forge() -> None:
         _token(owner, key := bytes(20))
@@ -314,6 +360,21 @@ def checks_tokens(subject: Subject, case: Case) -> Verdict:
         token_of = f"with the token of {owner.line.host}"
         return "" if peers == expected else f"{announced} {token_of}, it has {peers}"
 
+    def has_token() -> str:
+        values = owner.reply(b"get_peers", info_hash=bytes(20))
+        return "" if b"token" in values else "its response has no `token`"
+
+    def ignores_implied() -> str:
+        arguments = {"info_hash": (key := bytes([1] * 20)), "port": 9}
+        owner.reply(
+            b"announce_peer", implied_port=0, token=_token(owner, key), **arguments
+        )
+        if stored(key) != [(owner.line.host, owner.port)]:
+            return ""
+        return (
+            f"given port 9 and implied_port 0, it stored the source port {owner.port}"
+        )
+
     def keeps_all() -> str:
         clients = (owner, bed.client())
         keys = [bed.key().to_bytes(20) for _ in "ab"]
@@ -326,68 +387,147 @@ def checks_tokens(subject: Subject, case: Case) -> Verdict:
             return f"{got} after 2 hosts announce 2 torrents (port 9, implied_port 0)"
         return stores(owner, 1, 65535)
 
-    def use(steps: int, expect: Callable[..., object], *code: int) -> None:
+    error = "error 203"
+    rule = partial(on_test, bed)
+    far = bed.node.me.id ^ 1 << 159
+    claim = "a token from another copy of the node is refused"
+    unforgeable = rule(claim, forge, expected=error)
+    claim = "without peers, `get_peers` names the closest nodes"
+    names = rule(claim, _misnamed, bed, b"get_peers", _introduce(bed), bed.key(), far)
+    valid, implied, invalid = _conform(bed, "with a valid token", "implied", error)
+    if not valid.holds:
+        valid = in_turn(rule("`get_peers` always gives a token", has_token), valid)
+    bound = rule("another IP address cannot use a token", stores, bed.client())
+    once = rule("each host and port is stored once", keeps_all)
+    if not once.holds:
+        claim = "with `implied_port` 0, the argument `port` is stored"
+        once = in_turn(rule(claim, ignores_implied), once)
+    if_stored = partial(builds_on, valid.holds, "it stores no plain announcement")
+    young = _check_lifetime(bed, "a token of 4.5 minutes is accepted", 9, True)
+    old = _check_lifetime(bed, "a token of 10.5 minutes is refused", 21, False)
+    findings = [
+        unforgeable,
+        names,
+        valid,
+        if_stored(implied),
+        invalid,
+        bound,
+        if_stored(once),
+        if_stored(young),
+        builds_on(invalid.holds, "it does not refuse an invalid token either", old),
+    ]
+    return _verdict(bed, findings, 0, 1, 2, 5)
+
+
+MAX_TOKEN_STEPS = 60
+"""Half minutes after which a token that is still accepted is no longer tried."""
+
+
+def _check_lifetime(bed: Testbed, claim: str, steps: int, is_valid: bool) -> Finding:
+    """Use tokens that are `steps` half minutes old; time the first that is wrong."""
+    key = bed.key().to_bytes(20)
+    step_s = bed.config.minute_s / 2
+    start_s = bed.sim.now()
+    issued: list[tuple[KrpcPeer, Any]] = []
+
+    def use(number: int, expect: Callable[..., Any], *code: int) -> Any:
+        holder, token = issued[number]
+        arguments = {"info_hash": key, "port": 9, "token": token}
+        return expect(holder, b"announce_peer", *code, **arguments)
+
+    def use_all() -> None:
         # A token's lifetime depends on when it was given, so try many moments.
-        key = bed.key().to_bytes(20)
-        start_s = bed.sim.now()
-        issued = []
         for step in range(steps + 12):
             bed.wait(start_s + step * step_s - bed.sim.now())
             issued.append((client := bed.client(), _token(client, key)))
-            if step >= steps:
-                holder, token = issued[step - steps]
-                expect(
-                    holder, b"announce_peer", *code, info_hash=key, port=9, token=token
-                )
+            if step >= steps and is_valid:
+                use(step - steps, KrpcPeer.reply)
+            elif step >= steps:
+                use(step - steps, KrpcPeer.refusal, 203)
 
-    claim = "without peers, `get_peers` names the closest nodes"
-    expired = "a token of 10.5 minutes is refused"
-    error = "error 203"
-    rule = partial(_rule, bed)
-    far = bed.node.me.id ^ 1 << 159
-    findings = [
-        rule("a token from another copy of the node is refused", forge, expected=error),
-        rule(claim, _misnamed, bed, b"get_peers", _introduce(bed), bed.key(), far),
-        *_conform(bed, "with a valid token", "implied", "error 203"),
-        rule("another IP address cannot use a token", stores, bed.client()),
-        rule("each host and port is stored once", keeps_all),
-        rule("a token of 4.5 minutes is accepted", use, 9, KrpcPeer.reply),
-        rule(expired, use, 21, KrpcPeer.refusal, 203, expected=error),
-    ]
-    return verdict_on(bed.run, essential(findings, 0, 1, 2, 5))
+    def is_accepted(number: int) -> bool:
+        with suppress(RequestTimeout):
+            return bool(use(number, KrpcPeer.ask).get(b"y") == b"r")
+        return False
+
+    finding = on_test(bed, claim, use_all)
+    wrong = len(issued) - 1 - steps
+    if finding.holds or wrong < 0 or is_accepted(wrong) == is_valid:
+        return finding  # it has passed, or failed for another reason than the age
+    exchanges = bed.exchanges(client=issued[wrong][0])[:-2]  # without that last try
+    if is_valid:
+        younger = (age for age in range(steps - 1, 0, -1) if is_accepted(-1 - age))
+        lasted = next(younger, 0) + 1
+        text = "it refused a token after"
+    else:
+        lasted = steps
+        while lasted < MAX_TOKEN_STEPS:
+            bed.wait(start_s + (wrong + lasted + 1) * step_s - bed.sim.now())
+            if not is_accepted(wrong):
+                break
+            lasted += 1
+        text = "it still accepted a token after"
+    measured = f"{text} {lasted / 2:g} minutes, which are {lasted * step_s:g} s here"
+    expected = "a token is valid for 5 to 10 minutes, and then gets error 203"
+    rule = "a minute is `minute_s` seconds"
+    return with_exchanges(bed, ask(claim, False, expected, measured, rule), exchanges)
 
 
 @stage("6.2", "The node announces and finds peers", points=7, needs=("5.1",), size=100)
 def announces(subject: Subject, case: Case) -> Verdict:
     bed = Testbed(subject, case, is_joined=True)
-    finds = _check_found(bed.misses(bed.publish(10)), 10, 0.9)
+    finds = _check_found(bed, _misses(bed, bed.publish(10)), 10, 0.9)
     keys = [bed.key() for _ in range(10)]
     peer = bed.node.me.address[0], bed.rng.randrange(1024, 65536)
-    ended = bed.commands(f"announce {key:040x} {peer[1]}" for key in keys).count([])
+    announcements = bed.commands(f"announce {key:040x} {peer[1]}" for key in keys)
     bed.wait(1.0)
-    stores = [(key, node.protocol.storage) for key in keys for node in bed.closest(key)]
-    stored = sum(
-        peer in storage.peers_of(key, bed.sim.now()) for key, storage in stores
+    lacking = [
+        Fault(f"after {command}, {where(node)} lacks it", command, where(node), False)
+        for key, command in zip(keys, announcements, strict=True)
+        for node in bed.closest(key)
+        if peer not in node.protocol.storage.peers_of(key, bed.sim.now())
+    ]
+    total = len(keys) * K
+    stored = total - len(lacking)
+    stores = ask(
+        "`announce` reaches the closest",
+        stored >= 0.9 * total,
+        f"90% of {total}",
+        f"{stored} of {total} nodes store the peer",
+        "`announce_peer` goes to each of the closest, with that node's token",
     )
+    if not stores.holds:
+        fault = lacking[0]
+        measured = f"{stores.measured}; {fault.text}{bed.refusal_by(fault.peer)}"
+        stores = explained(bed, replace(stores, measured=measured), fault)
     swarm = [(f"127.14.{number}.1", peer[1]) for number in range(20)]
-    bed.trail(key := bed.node.me.id ^ 1 << 120, *swarm)
-    result = bed.command(f"get_peers {key:040x}") or ()
-    got = sum(format_address(address) in result for address in swarm)
-    gave = f"`get_peers {key:040x}` gave {abridged(list(result))}"
+    addresses = [*map(format_address, swarm)]
+    *_, holder = bed.trail(key := bed.node.me.id ^ 1 << 120, *swarm)
+    deep = bed.command(f"get_peers {key:040x}")
+    got = len({*addresses} & {*deep.addresses})
     # A lookup may stop at the first peer, but must not forget it if it goes on.
     bed.trail(key := bed.node.me.id ^ 1 << 119, *swarm, spread=True)
-    kept = format_address(swarm[0]) in (bed.command(f"get_peers {key:040x}") or ())
-    rule = "`announce_peer` goes to each of the closest, with that node's token"
+    spread = bed.command(f"get_peers {key:040x}")
+    claim = "it gives every peer it got"
+    gives_all = in_turn(
+        on_command(bed, claim, got == len(swarm), f"all {len(swarm)} peers", deep),
+        on_command(bed, claim, addresses[0] in spread.addresses, addresses[0], spread),
+    )
+    is_asked = any(
+        key_of(parse(data)) == int.from_bytes(deep.key) for data in holder.inbox
+    )
+    claim = "`get_peers` reaches a node five hops away"
+    if is_asked and not got:
+        claim = "`get_peers` gives the peers of a node five hops away, which it reached"
+    reaches = on_command(bed, claim, got > 0, "its peers", deep)
     findings = [
-        ask("`get_peers` reaches a node five hops away", got > 0, "its peers", gave),
-        _most("it gives every peer it got", got + kept, 21, 1.0),
+        reaches,
+        builds_on(got or deep.result is None, "it gives none of them", gives_all),
         finds,
-        _most("`announce` reaches the closest", stored, 10 * K, 0.9, rule),
-        _most(
-            "`announce` prints its number in time", ended, 10, 1.0, "it prints no more"
-        ),
+        stores,
+        _check_ended(bed, "`announce` prints its number in time", announcements),
     ]
-    return verdict_on(bed.run, essential(findings, 0 if stored else 3))
+    return _verdict(bed, findings, 0 if stored else 3)
 
 
 @hardening("7.1", "Lookups survive loss and crashes", points=7, size=100, crashes=25)
@@ -399,40 +539,51 @@ def survives_loss(subject: Subject, case: Case) -> Verdict:
     pinged = _check_ping("`ping` succeeds if two queries are lost", bed, deaf)
     published = bed.publish(20)
     bed.disrupt(crashed := bed.rng.sample(bed.peers, case["crashes"]), loss=0.2)
-    finds = _check_found(bed.misses(published), 20, 0.8)
+    finds = _check_found(bed, _misses(bed, published), 20, 0.8)
     dead = {*map(where, crashed)}
-    results = bed.commands(f"find_node {peer.me.id:040x}" for peer in crashed[:10])
-    live = sum(dead.isdisjoint(result) for result in results if result)
-    findings = [
-        finds,
-        _most("`find_node` gives only live nodes", live, 10, 0.8, "each has responded"),
-        pinged,
+    lookups = bed.commands(f"find_node {peer.me.id:040x}" for peer in crashed[:10])
+    faults = [
+        Fault(f"{lookup} gave the crashed {named}" if named else lookup.outcome, lookup)
+        for lookup in lookups
+        if (named := sorted(dead.intersection(lookup.addresses))) or not lookup.result
     ]
-    return verdict_on(bed.run, essential(findings, 0))
+    live = on_lookups(
+        bed, "`find_node` gives live nodes, and no others", faults, 10, 0.8
+    )
+    return _verdict(bed, [finds, live, pinged], 0)
 
 
 @hardening("7.2", "The node forgets crashed nodes", points=5, size=40, minute_s=1.0)
 @_also_simulated("with 60 nodes and a minute of 2 s", size=60, minute_s=2.0)
 def evicts(subject: Subject, case: Case) -> Verdict:
     bed = Testbed(subject, case, is_joined=True)
-    known = bed.command("table") or []
-    bed.disrupt(crashed := [peer for peer in bed.peers if where(peer) in known][::2])
+    table = bed.command("table")
+    if table.result is None:
+        claim = "the node forgets crashed nodes"
+        return _verdict(bed, [on_command(bed, claim, False, "", table)])
+    crashed = [peer for peer in bed.peers if where(peer) in table.result][::2]
+    bed.disrupt(crashed)
     bed.wait(50 * bed.config.minute_s)
-    sent = len(bed.sent())
+    sent = bed.sent()
     client = bed.client()
     named = set[str]()
 
-    def only_live() -> object:
-        named.update(x for peer in bed.peers for x in _contacts(client, peer.me.id))
-        dead = sorted(named & {*map(where, crashed)})
-        return dead and f"it names {abridged(dead)}"
+    def only_live() -> str:
+        for peer in bed.peers:
+            named.update(_contacts(client, peer.me.id))
+            if dead := sorted(named & {*map(where, crashed)}):
+                since_s = 50 * bed.config.minute_s
+                return f"{since_s:g} s after their crash, it names {abridged(dead)}"
+        return ""
 
-    forgets = _rule(bed, "50 minutes later, it names no crashed node", only_live)
+    forgets = on_test(bed, "50 minutes later, it names no crashed node", only_live)
     least = max(K // 2, len(crashed) - 1)
     claim = "50 minutes later, it still names live nodes"
     live = in_turn(forgets, ask(claim, len(named) >= least, least, len(named)))
-    quiet = ask("it does not flood", sent <= 3000, "at most 3,000 datagrams", sent)
-    return verdict_on(bed.run, essential([live, quiet], 0))
+    quiet = ask(
+        "it does not flood", len(sent) <= 3000, "at most 3,000 datagrams", len(sent)
+    )
+    return _verdict(bed, [live, with_exchanges(bed, quiet, sent)], 0)
 
 
 # Stage 8: each attack returns or raises what went wrong.
@@ -469,16 +620,20 @@ def _forged_responses(bed: Testbed) -> object:
     live = bed.puppet(race)
     silent = bed.puppet(lambda _, query: forger.respond(query))
     forger.send(krpc.write(Error(b"aa", 201, "unsolicited")))
-    if bed.command("ping", live) != [where(live)]:
-        return "after a forged response and error, `ping` misses the real response"
-    believed = {*(bed.command("ping", silent) or ()), *(bed.command("table") or ())}
+    if (ping := bed.command("ping", live)).result != [where(live)]:
+        text = "after a forged response and error, `ping` misses the real response"
+        return Fault(text, ping)
+    ping = bed.command("ping", silent)
+    believed = {*ping.addresses, *bed.command("table").addresses}
     if any(not isinstance(parse(data), Query) for data in forger.inbox):
-        return "it answers a response, so two such nodes would never stop"
+        text = "it answers a response, so two such nodes would never stop"
+        return Fault(text, ping, needs_result=False)
     wrong = sorted(believed & {where(silent), where(forger)})
-    return wrong and f"after a forged response, `ping` or `table` gives {wrong}"
+    text = f"after a forged response, `ping` or `table` gives {wrong}"
+    return wrong and Fault(text, ping, needs_result=False)
 
 
-def _malformed_responses(bed: Testbed) -> str:
+def _malformed_responses(bed: Testbed) -> Fault | None:
     def respond(change: Any, puppet: Any, query: Query) -> None:
         values: Any = {
             b"id": puppet.ctx.me.id.to_bytes(20),
@@ -499,20 +654,26 @@ def _malformed_responses(bed: Testbed) -> str:
     for key, change in zip(published, changes, strict=True):
         puppet = bed.puppet(partial(respond, change), key ^ 1)
         bed.closest(key)[0].protocol.peers.table.on_response(puppet.ctx.me, 0.0)
-        pinged = bed.command("ping", puppet)
-        table = bed.command("table") or ()
-        is_known = change in false_ids and where(puppet) in table
-        if is_known or (change in false_ids[1:] and pinged):
-            return f"{'`table`' if is_known else '`ping`'} gives a node with {change}"
-    if missed := bed.misses(published):
-        return f"{len(missed)} wrong; {missed[0]}"
-    if None in bed.commands(f"announce {key:040x} 7001" for key in published):
-        return "`announce` does not end in time"
-    strays = {entry.peer for entry in bed.sent()} - {*bed.journal.names.values()}
-    return f"it queries {min(strays)}, a truncated contact" if strays else ""
+        ping = bed.command("ping", puppet)
+        table = bed.command("table")
+        is_known = change in false_ids and where(puppet) in table.addresses
+        if is_known or (change in false_ids[1:] and ping.result):
+            text = f"{'`table`' if is_known else '`ping`'} gives a node with {change}"
+            return Fault(text, ping, where(puppet), needs_result=False)
+    if missed := _misses(bed, published):
+        return missed[0]._replace(text=f"{len(missed)} wrong; {missed[0].text}")
+    announcements = bed.commands(f"announce {key:040x} 7001" for key in published)
+    for command in announcements:
+        if command.result is None:
+            return Fault(command.outcome, command, needs_result=bool(command.printed))
+    if strays := {entry.peer for entry in bed.sent()} - {*bed.journal.names.values()}:
+        return Fault(
+            f"it queries {min(strays)}, a truncated contact", announcements[-1]
+        )
+    return None
 
 
-def _endless(verb: str, size: int, bed: Testbed) -> str:
+def _endless(verb: str, size: int, bed: Testbed) -> Fault | None:
     key = bed.node.me.id ^ 1 << 120
     steps = count()
     start = 1 << 100
@@ -524,10 +685,15 @@ def _endless(verb: str, size: int, bed: Testbed) -> str:
 
     liars = [bed.puppet(lead_on, key ^ start) for _ in range(size)]
     bed.command("ping", liars[0])
-    result = bed.command(f"{verb} {key:040x}")
+    lookup = bed.command(f"{verb} {key:040x}")
     heard = sum(len(liar.inbox) for liar in liars) - 1  # without the ping
-    is_bounded = result is not None and 0 < heard <= 200
-    return "" if is_bounded else f"{heard} queries (1 to 200 pass), result {result}"
+    is_bounded = 0 < heard <= 200
+    if is_bounded and lookup.result is not None:
+        return None
+    text = (
+        f"it sent them {counted(heard, 'datagram')} (1 to 200 pass); {lookup.outcome}"
+    )
+    return Fault(text, lookup, needs_result=is_bounded and bool(lookup.printed))
 
 
 ATTACKS: dict[str, Callable[[Testbed], object]] = {
@@ -544,9 +710,9 @@ ATTACKS: dict[str, Callable[[Testbed], object]] = {
 def withstands_attacks(subject: Subject, case: Case) -> Verdict:
     def judge(claim: str) -> Finding:
         bed = Testbed(subject, case, is_joined=True)
-        return _rule(bed, claim, ATTACKS[claim], bed)
+        return on_test(bed, claim, ATTACKS[claim], bed)
 
-    findings = tuple(apart(x, partial(judge, x)) for x in ATTACKS)
+    findings = with_causes([apart(x, partial(judge, x)) for x in ATTACKS])
     return Verdict(findings, case.seed, can_trace=False)
 
 
@@ -558,14 +724,14 @@ REFERENCE_BYTES = 1500
 """Sent per peer found, joining included. The solution: 1,197 to 1,571, 60 runs."""
 
 
-def _serve(subject: Subject, case: Case) -> tuple[Testbed, dict[int, str], list[str]]:
+def _serve(subject: Subject, case: Case) -> tuple[Testbed, dict[int, str], list[Fault]]:
     """Look up torrents under faults; return them too, and the failed lookups."""
     bed = Testbed(subject, case, is_joined=True)
     size = case["size"]
     published = bed.publish(LOOKUPS)
     crashes = bed.rng.randint(size // 20, size // 8)
     bed.disrupt(bed.rng.sample(bed.peers, crashes), loss=0.05)
-    return bed, published, bed.misses(published)
+    return bed, published, _misses(bed, published)
 
 
 @hardening("9.1", "It finds peers for few bytes", points=20, kind="cost", size=200)
@@ -573,7 +739,7 @@ def spends_little(subject: Subject, case: Case) -> Verdict:
     bed, _, misses = _serve(subject, case)
     cost = sum(len(entry.data) for entry in bed.sent()) / max(LOOKUPS - len(misses), 1)
     bands = Bands(((1.5, 1.0), (2.2, 0.6), (3.0, 0.3)), floor=0.0)
-    finds = _check_found(misses, LOOKUPS, MIN_FOUND)
+    finds = _check_found(bed, misses, LOOKUPS, MIN_FOUND)
     spends = Finding(
         "it sends few bytes for each peer found",
         bands.share(cost, REFERENCE_BYTES),
@@ -582,7 +748,8 @@ def spends_little(subject: Subject, case: Case) -> Verdict:
         "every datagram counts, also those of joining and of maintenance",
         weight=1.5,
     )
-    return verdict_on(bed.run, essential([finds, spends], 0))
+    spends = builds_on(finds.holds, "it finds too few peers", spends)
+    return _verdict(bed, [finds, spends], 0)
 
 
 def own_run(subject: Subject, case: Case) -> Run:

@@ -1,32 +1,36 @@
 """A simulated Mainline DHT, in which the student's node is a black box."""
 
 from collections import deque
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from functools import partial
-from itertools import count
 from typing import Any, cast
 
 from p2pkit.classroom.labs.check import Case
+from p2pkit.classroom.labs.lab13_project.log import (
+    COMMAND_TIMEOUT_S,
+    Command,
+    KrpcRun,
+    fields_of,
+    is_query,
+)
 from p2pkit.classroom.labs.lab13_project.wire import SPEC, Config, Datagram, Output
 from p2pkit.core import Address, Contact, Protocol, RemoteProtocolError, format_address
 from p2pkit.core.driver import seeded
 from p2pkit.core.errors import brief
 from p2pkit.faults import Constant, Link, Plan
-from p2pkit.harness import Fate, Run, Scenario, Subject, require_whole, seed_of
+from p2pkit.harness import Fate, Scenario, Subject, require_whole, seed_of
 from p2pkit.harness.conformance.kademlia import KrpcPeer
 from p2pkit.harness.conformance.udp_client import TIMEOUT_S, Line
-from p2pkit.harness.scenarios.comparison import Text, abridged, name_call
-from p2pkit.harness.scenarios.message_journal import Entry, Journal, gap_line
-from p2pkit.harness.scenarios.runner import LAST_EVENTS
+from p2pkit.harness.scenarios.comparison import Text, name_call
+from p2pkit.harness.scenarios.message_journal import Entry, Journal
 from p2pkit.harness.scenarios.student_errors import StudentError
 from p2pkit.protocols.kademlia import Kademlia, krpc
-from p2pkit.protocols.kademlia.messages import Query, Reply, Unanswerable
+from p2pkit.protocols.kademlia.messages import Error, Query, Reply, Unanswerable
 from p2pkit.sim import Simulation
 
 K = 8
 LATENCY_S = 0.02
-COMMAND_TIMEOUT_S = 20.0
 MAX_MESSAGES = 30_000
 
 
@@ -114,30 +118,30 @@ class Testbed:
         self._port = program_port(subject) or 6881
         self.config = Config(minute_s=case.given.get("minute_s", 60.0))
         self.rng = seeded(case.seed, "testbed")
-        self._numbers = count(1)
-        self._results: dict[str, list[str]] = {}  # by the number of the command
+        self._commands: dict[str, Command] = {}  # by their numbers, as text
+        self._clients: set[str] = set()  # their names
         # The node can see the simulation's seed, which must not reveal the case's.
         seed = seed_of(case.seed, f"network{variant}")
         link = Link(latency=Constant(LATENCY_S))
         self.sim = Simulation(seed=seed, faults=Plan(link=link), on_record=self._record)
         self.sim.tap = self.journal = KrpcJournal({}, self.sim.now, MAX_MESSAGES)
-        self.run = Run(Scenario(1 + size, case.seed, self.config), self.journal)
+        self.run = KrpcRun(Scenario(1 + size, case.seed, self.config), self.journal)
         self.node = self.add(protocol, config=self.config)
         self.peers = [self.add(Kademlia) for _ in range(size)]
         if is_joined:
             for peer in self.peers:
                 for other in self.rng.sample(self.peers, size):
                     peer.protocol.peers.on_response(other.me)
-            self.command("join", self.peers[0])
+            self.joining = self.command("join", self.peers[0])
 
     def add(self, protocol: Any, node_id: int = 0, config: Any = None) -> Any:
         """Start a node on a /24 of its own, by default with a random id."""
         number = len(self.run.nodes)
         node_id = node_id or self.key()
         address = f"127.13.{number}.1", self._port
-        self.journal.names[address] = name = self.run.scenario.name(number)
+        name = self.run.scenario.name(number)
         node = self.sim.add(name, protocol, address, config=config, node_id=node_id)
-        self.run.nodes.append(node)
+        self.run.add(node)
         return node
 
     def puppet(self, script: Any = None, node_id: int = 0) -> Any:
@@ -170,7 +174,9 @@ class Testbed:
 
     def client(self) -> KrpcPeer:
         """Return a client on a new host, which sends queries and answers none."""
-        return KrpcPeer(Line(self.node.me.address, self.puppet()))
+        puppet = self.puppet()
+        self._clients.add(self.journal.name_of(puppet.getsockname()))
+        return KrpcPeer(Line(self.node.me.address, puppet))
 
     def key(self) -> int:
         """Return a random id or infohash."""
@@ -189,22 +195,27 @@ class Testbed:
                 self.run.note_failures()
             require_whole(self.run)
 
-    def commands(self, lines: Iterable[str]) -> list[Any]:
-        """Give five commands a second; return their results, None for a missing one."""
-        numbers: list[str] = []
-        for line in lines:
-            self.wait(0.2 if numbers else 0.0)
-            numbers.append(str(next(self._numbers)))
-            typed = f"{numbers[-1]} {line}"
+    def commands(self, texts: Iterable[str]) -> list[Command]:
+        """Give five commands a second, and wait for their results."""
+        given: list[Command] = []
+        for text in texts:
+            self.wait(0.2 if given else 0.0)
+            given.append(
+                Command(number := len(self._commands) + 1, text, self.sim.now())
+            )
+            self._commands[str(number)] = given[-1]
+            typed = f"{number} {text}"
             try:
                 self.node.protocol.command(typed)
             except StudentError as error:
                 name_call(error, f"the command {typed!r}")
                 raise
-        self.wait(COMMAND_TIMEOUT_S, lambda: self._results.keys() >= {*numbers})
-        return [self._results.get(number) for number in numbers]
+        self.wait(COMMAND_TIMEOUT_S, lambda: all(x.result is not None for x in given))
+        for command in given:
+            command.is_over = True
+        return given
 
-    def command(self, verb: str, peer: Any = None) -> Any:
+    def command(self, verb: str, peer: Any = None) -> Command:
         """Give one command, with the address of a node or a puppet if there is one."""
         return self.commands([f"{verb} {where(peer)}" if peer else verb])[0]
 
@@ -224,15 +235,6 @@ class Testbed:
         self.sim.tap = self.journal
         return published
 
-    def misses(self, published: dict[int, str]) -> list[str]:
-        """Look up torrents; describe each result other than the announced peer."""
-        results = self.commands(f"get_peers {key:040x}" for key in published)
-        return [
-            f"`get_peers {key:040x}` gave {abridged(result)}, not {[peer]}"
-            for (key, peer), result in zip(published.items(), results, strict=True)
-            if {*(result or ())} != {peer}
-        ]
-
     def disrupt(self, crashing: list[Any], loss: float = 0.0) -> None:
         """Crash some peers, and lose a share of all datagrams from now on."""
         self.sim.faults.link = Link(latency=Constant(LATENCY_S), loss=loss)
@@ -247,13 +249,68 @@ class Testbed:
             entry for entry in self.journal.of("sent") if entry.node == self.node.name
         ]
 
-    def log_of(self, key: int) -> tuple[str, ...]:
-        """Return the node's last queries about a key; other lookups overlap them."""
-        queries = [entry for entry in self.sent() if key_of(entry.message) == key]
-        cut = len(queries) - LAST_EVENTS
-        lines = self.run._lines(queries[-LAST_EVENTS:], [])
-        return (gap_line(cut), *lines) if cut > 0 else tuple(lines)
+    def _own_entries(self, start: int = 0) -> Iterator[Entry]:
+        """Yield the messages of the student's node, from an index of the journal."""
+        entries = self.journal.entries[start:]
+        return (entry for entry in entries if entry.node == self.node.name)
+
+    def exchanges(self, start: int = 0, client: KrpcPeer | None = None) -> list[Entry]:
+        """Return the queries of one client or of all, and the node's responses."""
+        names = self._clients
+        if client is not None:
+            names = {self.journal.name_of((client.line.host, client.port))}
+        return [
+            entry
+            for entry in self._own_entries(start)
+            if entry.peer in names
+            and (entry.way == "heard" or not is_query(entry.data))
+        ]
+
+    def messages_with(self, peer: str) -> Iterator[Entry]:
+        """Yield the messages between the student's node and the node at an address."""
+        addresses = self.run.addresses
+        return (x for x in self._own_entries() if addresses.get(x.peer) == peer)
+
+    def refusal_by(self, peer: str) -> str:
+        """Return the end of a sentence on the last error from an address, if any."""
+        heard = (x.message for x in self.messages_with(peer) if x.way == "heard")
+        errors = [message for message in heard if isinstance(message, Error)]
+        return (
+            f", and sent error {errors[-1].code}: {errors[-1].text}" if errors else ""
+        )
+
+    def log_of(self, command: Command, peer: str = "") -> tuple[str, ...]:
+        """Return the messages of a command, or only those with the node at `peer`."""
+        since_s = 0.0 if command.text == "table" else command.at_s
+        messages = self.messages_with(peer) if peer else self._own_entries()
+        entries = [entry for entry in messages if entry.at_s >= since_s]
+        if not command.key:
+            during = [entry for entry in entries if entry.at_s <= command.until_s]
+            return self.run.log_of(during, command)
+        # Lookups overlap. A query may also lack its key, or have it in another form.
+        queries = [x for x in entries if x.way == "sent" and is_query(x.data)]
+        others = {other.key for other in self._commands.values()} - {b"", command.key}
+        own = [] if peer else [query for query in queries if command.key in query.data]
+        own = own or [x for x in queries if not any(key in x.data for key in others)]
+        asked = {(query.peer, repr(fields_of(query.data).get(b"t"))) for query in own}
+        skipped = {*map(id, queries)} - {*map(id, own)}
+        related = [
+            entry
+            for entry in entries
+            if id(entry) not in skipped
+            and (entry.peer, repr(fields_of(entry.data).get(b"t"))) in asked
+        ]
+        return self.run.log_of(related, command)
 
     def _record(self, record: Any) -> None:
-        if isinstance(record.event, Output) and (words := record.event.line.split()):
-            self._results.setdefault(words[0], words[1:])
+        if not isinstance(record.event, Output):
+            return
+        number, *words = record.event.line.split() or [""]
+        named = [self._commands[number]] if number in self._commands else []
+        for command in named or self._commands.values():
+            if command.result is not None or command.is_over:
+                continue
+            if named or not command.printed:
+                command.printed.append(record)
+            if named:
+                command.result = words
