@@ -1,7 +1,7 @@
 """The runs and verdicts that the checks of several labs have in common."""
 
 from collections.abc import Callable, Iterable
-from dataclasses import replace
+from dataclasses import astuple, replace
 from functools import wraps
 from typing import Any
 
@@ -12,6 +12,7 @@ from p2pkit.classroom.labs.case_parameters import other_parameters
 from p2pkit.classroom.labs.check import Case, Judge
 from p2pkit.classroom.labs.lab import loaded_lab
 from p2pkit.core import Settings
+from p2pkit.core.value_text import counted
 from p2pkit.harness import Finding, Picture, Rate, Run, Scenario, Subject, Verdict
 from p2pkit.harness.scenarios.runner import StopCondition
 
@@ -86,6 +87,20 @@ def play_each(
     return [harness.play_whole(protocol, scenario_of(case, x), until) for x in seeds]
 
 
+class _Runs(Rate):
+    """A rate whose text says why fewer runs were made than planned."""
+
+    def __str__(self) -> str:
+        skipped = self.planned - self.trials
+        if self.is_enough or not skipped:
+            return f"{self.successes} of {counted(self.trials, 'run')}"
+        failures = self.trials - self.successes
+        failed = f"{failures} of the first {self.trials} runs"
+        if self.trials == 1:
+            failed = "the first run"
+        return f"{failed} failed, so the check skipped the other {skipped}"
+
+
 def success_rate[T](
     case: Case, attempt: Callable[[int], T], succeeded: Callable[[T], bool],
     odds: float = 0.5,  # the minimum success probability of an attempt
@@ -98,7 +113,7 @@ def success_rate[T](
         return succeeded(results[-1])
 
     seeds = harness.seeds_of(case.seed, case["runs"])
-    return harness.try_often(trial, seeds, odds), results
+    return _Runs(*astuple(harness.try_often(trial, seeds, odds))), results
 
 
 def on_sockets(protocol: type[Any], scenario: Scenario, until: StopCondition) -> Run:
