@@ -4,7 +4,9 @@ from collections.abc import Iterator
 from dataclasses import replace
 from itertools import pairwise
 
-from p2pkit.classroom.labs._advice import only_if, true_or_false
+from msgspec import structs
+
+from p2pkit.classroom.labs._advice import builds_on, only_if, true_or_false
 from p2pkit.classroom.labs._repeatable import same_contents
 from p2pkit.classroom.labs._runs import also_visible, on_sockets, verdict_on
 from p2pkit.classroom.labs.check import Case, check, deduction, essential, exact
@@ -174,6 +176,12 @@ def verifies_proof(subject: Subject, case: Case) -> Verdict:
 # Checks 2.1 and 3.1: a single node receives competing branches.
 
 
+PLAIN_RULES = {
+    "Follower": "`is_better` returns True for a block that extends the tip",
+    "Auditor": "`spends_twice` returns False if each coin is spent once",
+}
+
+
 class BranchTester:
     """A node that follows a chain of three blocks, which spend coins 0, 1 and 2."""
 
@@ -189,8 +197,12 @@ class BranchTester:
         self.branches: list[list[wire.Block]] = [[]]  # that end in those blocks
         self.tip = 0  # an index of both lists
         spent = (10, 0, 11), (1,), (2,)  # coin 0 is neither first nor last in its block
-        moved = [self.moves_tip(n, 2, *coins) for n, coins in enumerate(spent)]
-        self.follows_chain = all(moved)
+        claim = "its tip follows a plain chain of three valid blocks"
+        steps = [
+            self.decides(claim, [((parent, 2, *coins), True)], PLAIN_RULES[name])
+            for parent, coins in enumerate(spent)
+        ]
+        self.follows_chain = structs.replace(in_turn(*steps), weight=0.0)
 
     def moves_tip(self, parent: int, work: int, *coins: int) -> bool:
         """Send a child of block `parent`; return whether it becomes the node's tip."""
@@ -225,6 +237,14 @@ class BranchTester:
             return text
         return f"{text} that spends the coins {abridged(coins[:-1])}, then {coins[-1]}"
 
+    def _answers(self) -> str:
+        """Return what the exercises have returned for the last block."""
+        values = self.node.ask("_answers_for_check")
+        answers = zip(("spends_twice", "is_better"), values, strict=False)
+        texts = [f"`{name}` returned {value}" for name, value in answers]
+        texts = texts[1:] if self.name == "Follower" else texts
+        return f": {' and '.join(texts)}" if texts else ""
+
     def decides(
         self, claim: str, offers: list[tuple[BlockArgs, bool]], rule: str
     ) -> Finding:
@@ -235,7 +255,7 @@ class BranchTester:
                 actions = "its tip stays", "its tip moves"
                 measured = (
                     f"it is on {self._branch_text(tip)}; given the last block of "
-                    f"{self._branch_text(-1)}, {actions[not wins]}"
+                    f"{self._branch_text(-1)}, {actions[not wins]}{self._answers()}"
                 )
                 finding = ask(claim, False, actions[wins], measured, rule)
                 return seen_in(self.node, finding)
@@ -308,8 +328,12 @@ def _check_tip_choices(
         offers = [(block, n == len(blocks)) for n, block in enumerate(blocks, 1)]
         finding = tester.decides(claim, offers, rule)
         reason = "its tip does not follow a plain chain of three valid blocks"
-        finding = only_if(tester.follows_chain, reason, finding)
-        findings.append(seen_in(tester.node, finding))
+        if not (plain := tester.follows_chain).holds:
+            finding = structs.replace(plain, claim=claim, weight=finding.weight)
+        elif findings:
+            reason = "it decides wrongly in the first case, which is simpler"
+            finding = builds_on(findings[0].holds, reason, finding)
+        findings.append(only_if(plain.holds, reason, finding))
     if all(finding.holds for finding in findings):  # or it would repeat a failure
         finding = BranchTester(subject, name, case).decides(
             "it still decides right after several reorganizations",
@@ -319,7 +343,10 @@ def _check_tip_choices(
         findings.append(deduction(finding))
     if all(finding.holds for finding in findings):
         findings.append(_check_long_branch(BranchTester(subject, name, case), name))
-    return Verdict(essential(findings, 0), case.seed, testers[0].node.last_events())
+    chains = (tester.follows_chain for tester in testers)
+    causes = [finding for finding in chains if not finding.holds][:1]
+    shown = *causes, *essential(findings, 0)
+    return Verdict(shown, case.seed, testers[0].node.last_events())
 
 
 @check(

@@ -16,6 +16,7 @@ from p2pkit.core import (
     Recent,
     Rng,
     Settings,
+    brief,
 )
 from p2pkit.harness import ProtocolSpec
 
@@ -86,6 +87,7 @@ class Ledger(LabProtocol):
     codec = MsgpackCodec(Have, Get, Block)
     Config = Config
     description = "p2pkit.classroom._lab_descriptions:CHAIN"
+    _decisions: tuple[object, ...] = ()  # of `spends_twice` and `is_better`, last time
 
     def __init__(self, ctx: Context, config: Any) -> None:
         super().__init__(ctx, config)
@@ -124,6 +126,7 @@ class Ledger(LabProtocol):
 
     def receive(self, sender: Address, message: Any) -> None:
         """Serve block requests; fetch an unknown branch back to a known ancestor."""
+        self._decisions = ()
         if isinstance(message, Get):
             if message.id in self.blocks:
                 self.ctx.send(sender, self.blocks[message.id])
@@ -138,14 +141,22 @@ class Ledger(LabProtocol):
             if not self._has(missing):
                 self.ctx.send(sender, Get(missing))
 
+    def _answers_for_check(self) -> list[str]:
+        """Return to a check what the exercises said of the last block."""
+        return [brief(answer) for answer in self._decisions]
+
     def _has(self, block_id: bytes) -> bool:
         return block_id == GENESIS or block_id in self.blocks
 
     def _add_block(self, block: Block) -> None:
-        if (new := block.id) in self.blocks or self.spends_twice(block):
+        if (new := block.id) in self.blocks:
+            return
+        self._decisions = (is_double := self.spends_twice(block),)
+        if is_double:
             return
         self.blocks[new] = block
-        if self.is_better(block):
+        self._decisions = is_double, (is_better := self.is_better(block))
+        if is_better:
             undone = set(self.branch(self.tip)) - set(self.branch(new))
             self.tip = new
             self.ctx.emit(Moved(new, len(undone)))
@@ -186,7 +197,7 @@ def draw(rng: Rng) -> Parameters:
 SPEC = ProtocolSpec(
     codec=Ledger.codec,
     config=Config,
-    verbs=("mine", "best"),
+    verbs=("mine", "best", "_answers_for_check"),
     events=(Moved,),
     messages=(Have, Get, Block),
 )

@@ -1,11 +1,13 @@
 """The checks of lab 11: the layer, the ledger, spoofing, the detector, the defense."""
 
 from ipaddress import IPv4Address
-from statistics import fmean
+from itertools import pairwise
+from statistics import fmean, median
 from typing import Any
 
 from msgspec.structs import asdict, replace
 
+from p2pkit.classroom.labs._pace import seconds
 from p2pkit.classroom.labs._runs import also_visible
 from p2pkit.classroom.labs.check import (
     Case,
@@ -14,6 +16,7 @@ from p2pkit.classroom.labs.check import (
     deduction,
     essential,
 )
+from p2pkit.classroom.labs.evidence import seen_among
 from p2pkit.classroom.labs.lab11_packets.codec import CODEC, ENTRY, HEADER, SPEC
 from p2pkit.classroom.labs.lab11_packets.traffic import at_server, attack, capture
 from p2pkit.classroom.labs.lab11_packets.wire import AGENTS, TXIDS, Peers, Query, Retry
@@ -27,6 +30,7 @@ from p2pkit.harness.scenarios.comparison import (
     result_of,
     sends,
 )
+from p2pkit.harness.scenarios.mock_log import LogEntry
 from p2pkit.harness.scenarios.mock_neighbors import Sent
 from p2pkit.harness.scenarios.plain_values import as_returned
 from p2pkit.harness.scenarios.student_errors import CheckStopped
@@ -42,6 +46,7 @@ UDP_PROTOCOL = 17
 NO_SUM = bytes(2)  # a UDP checksum that the receiver does not verify
 VICTIM = ("127.1.0.1", 7000)
 ATTACKER = ("127.1.0.2", 7000)
+SPOOFER = ("127.1.0.2", 0)  # only in a log: the attacker, when it sends as the victim
 HONEST = Query(0, 20, agent=b"kelp/2")  # as greedy as an honest client gets
 # Counts and agents of spoofed queries: the smallest, the greediest, an imitation of
 # each program, and one that is padded to a byte less than its response.
@@ -68,8 +73,17 @@ class _Server(OneNode):
 
     def name_of(self, address: Address) -> str:
         """Return the display name of an address."""
-        names = {VICTIM: "the victim", ATTACKER: "the attacker"}
+        names = {
+            VICTIM: "the victim",
+            ATTACKER: "the attacker",
+            SPOOFER: "the attacker as the victim",
+        }
         return names.get(address) or super().name_of(address)
+
+    def hear_spoofed(self, query: Query) -> Sent:
+        """Deliver a query of the attacker with the victim's address."""
+        self.ctx.log.append(LogEntry(self.ctx.now_s, "heard", query, SPOOFER))
+        return self._deliver(VICTIM, query)
 
 
 def _all_of(case: Case, *findings: Finding, events: tuple[str, ...] = ()) -> Verdict:
@@ -223,7 +237,7 @@ def detects(subject: Subject, case: Case) -> Verdict:
     return _all_of(case, *findings)
 
 
-def _poll(node: OneNode, client: Address, last: Query, flood: int = 0) -> Query:
+def _poll(node: _Server, client: Address, last: Query, flood: int = 0) -> Query:
     """Send the query after `last` amid `flood` spoofed ones; return it if served."""
     node.wait(0.13)  # an honest client asks up to eight times per second
     query = replace(last, txid=last.txid + 1)
@@ -231,7 +245,7 @@ def _poll(node: OneNode, client: Address, last: Query, flood: int = 0) -> Query:
     replies: list[Any] = []
     exchange = Sent([], node, [])
     for _ in range(2):
-        sent = [x for txid in spoofed for x in node.hear(client, Query(txid, 1))]
+        sent = [x for txid in spoofed for x in node.hear_spoofed(Query(txid, 1))]
         if flood:
             node._begin_case()  # or the flood would fill the log
         exchange += (own := node.hear(client, query))
@@ -256,7 +270,7 @@ def _poll(node: OneNode, client: Address, last: Query, flood: int = 0) -> Query:
     return query
 
 
-def _warm_up(node: OneNode, cookie: str) -> tuple[Query, Query, Query]:
+def _warm_up(node: _Server, cookie: str) -> tuple[Query, Query, Query]:
     """Poll a node; return the victim's first and last query and the attacker's last."""
     first = _poll(node, VICTIM, HONEST)
     own = _poll(node, ATTACKER, HONEST)
@@ -283,7 +297,7 @@ def _check_two_clients(node: OneNode) -> Finding:
     return ask(claim, served == 2, "2 clients", f"{served} of them got peers", hint)
 
 
-def _spoof(node: OneNode, claim: str, queries: list[Query]) -> Finding:
+def _spoof(node: _Server, claim: str, queries: list[Query]) -> Finding:
     """Spoof each query, also in other sizes, once a second until one is amplified."""
     copies = [
         replace(original, count=n, agent=agent)
@@ -291,7 +305,7 @@ def _spoof(node: OneNode, claim: str, queries: list[Query]) -> Finding:
         for original in queries
     ]
     for query in queries + copies:
-        replies = node.hear(VICTIM, query) + node.wait(1.0)
+        replies = node.hear_spoofed(query) + node.wait(1.0)
         sent = len(CODEC.encode(query))
         if (back := sum(len(CODEC.encode(reply.message)) for reply in replies)) > sent:
             rule = "only a recent cookie of this node for this address earns more bytes"
@@ -349,18 +363,29 @@ def _check_retries(subject: Subject, case: Case) -> Verdict:
     scenario = attack(4, case.seed, case["victims"], loss=case["loss"], lasts_s=130.0)
     run = play_whole(subject.protocol("Guarded", SPEC), scenario)
     exchanges: dict[str, dict[int, list[type]]] = {name: {} for name in run.names[1:]}
-    for entry in (entry for entry, fake in at_server(run) if not fake):
+    real = [entry for entry, fake in at_server(run) if not fake]
+    for entry in real:
         kinds = exchanges[entry.peer].setdefault(entry.message.txid, [])
         kinds.append(type(entry.message))
     # The solution reaches 96% to 99% in 100 runs with 10% loss.
-    least = min(
-        fmean(kinds == [Query, Peers] for kinds in exchanges[client].values())
+    shares = {
+        client: fmean(kinds == [Query, Peers] for kinds in exchanges[client].values())
         for client in exchanges
-    )
+    }
+    client = min(shares, key=shares.__getitem__)
     claim = "queries get peers and no Retry"
+    measured = f"{shares[client]:.0%}"
+    own = [entry for entry in real if entry.peer == client]
+    retries_s = [entry.at_s for entry in own if isinstance(entry.message, Retry)]
+    if not (holds := shares[client] >= 0.85):
+        measured += f" for {client}"
+        if len(retries_s) > 1:
+            gap_s = median(b - a for a, b in pairwise(retries_s))
+            measured += f", which got a Retry about every {seconds(gap_s)}"
     hint = "a cookie stays valid for many queries, so that few of them need a Retry"
-    finding = ask(claim, least >= 0.85, "85% for each client", f"{least:.0%}", hint)
-    return _all_of(case, finding, events=run.last_events())
+    finding = ask(claim, holds, "85% for each client", measured, hint)
+    title = f"Your node is {run.names[0]}. The queries that {client} really sent:"
+    return _all_of(case, seen_among(run, finding, own, title), events=run.last_events())
 
 
 def own_run(subject: Subject, case: Case) -> Run:

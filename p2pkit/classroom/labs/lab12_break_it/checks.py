@@ -15,7 +15,7 @@ from p2pkit.classroom.labs.check import Case, Check, deduction, essential, toget
 from p2pkit.classroom.labs.evidence import worst
 from p2pkit.classroom.labs.lab import loaded_lab
 from p2pkit.classroom.labs.lab12_break_it import plans
-from p2pkit.classroom.labs.lab12_break_it.plans import history_of, scenario_of
+from p2pkit.classroom.labs.lab12_break_it.plans import Call, history_of, scenario_of
 from p2pkit.classroom.labs.lab12_break_it.systems import (
     PROTOCOLS,
     SPEC,
@@ -41,7 +41,6 @@ from p2pkit.harness.checkers.counterexamples import fewest, listing
 from p2pkit.harness.scenarios.comparison import abridged, compare, name_call
 from p2pkit.harness.scenarios.scenario import Scenario
 from p2pkit.harness.scenarios.student_errors import StudentError
-from p2pkit.observe.calls import Call
 from p2pkit.observe.values import copied
 
 MAX_PLANS = 5
@@ -379,7 +378,9 @@ def _repair(subject: Subject, case: Case) -> Verdict:
         safe = ask("linearizability", bool(report), expected, report.detail)
         safe = builds_on(report.total, report.detail, safe)
         unanswered = listing("these did not:", stuck) if stuck else ""
-        live = ask("the majority's calls return", not stuck, "all return", unanswered)
+        rule = "`read` returns the value; if it returns None, it counts as unfinished"
+        claim = "the majority's calls return"
+        live = ask(claim, not stuck, "all return", unanswered, rule)
         reads = [x for x in report.evidence.get("calls", ()) if x.verb == "read"]
         for call in (reads or stuck)[:1]:  # the log and the replay begin there
             acts = {(act.at_s, act.node, act.verb): act for act in run.scenario.acts}

@@ -5,11 +5,12 @@ from typing import Annotated, Any
 
 from msgspec import Meta, convert
 
+from p2pkit import harness
 from p2pkit.classroom.labs.lab12_break_it.systems import PROTOCOLS, lineup
 from p2pkit.classroom.labs.lab12_break_it.wire import NODES, Config, Finished
 from p2pkit.core import LabError
 from p2pkit.faults import Link, Uniform
-from p2pkit.harness import Act, Call, Cut, Run, Scenario, plain, play_whole
+from p2pkit.harness import Act, Cut, Run, Scenario, plain, play_whole
 
 MAX_STEPS = 50
 MAX_S = 8.0
@@ -18,6 +19,15 @@ CALM = Scenario(NODES, 0, Config(), link=Link(latency=Uniform(0.01, 0.02)))
 Time = Annotated[float, Meta(ge=0.0, le=MAX_S)]
 Node = Annotated[int, Meta(ge=0, lt=NODES)]
 Side = Annotated[tuple[Node, ...], Meta(min_length=1)]
+
+
+class Call(harness.Call, frozen=True):
+    """A call of a history, which names its node as the run's log and view do."""
+
+    def said(self) -> str:
+        """Return the call and its result as text, without the times."""
+        _, _, call = super().said().partition(".")
+        return f"{CALM.name(self.node)}.{call}"
 
 
 def _parse(number: int, step: Any, verbs: tuple[str, ...]) -> Act | Cut:

@@ -18,7 +18,15 @@ from p2pkit.classroom.labs.lab7_sybil_eclipse.wire import (
     id_at,
     key_of,
 )
-from p2pkit.core import Address, Contact, Context, LocalProtocolError, Operation, Rng
+from p2pkit.core import (
+    Address,
+    Contact,
+    Context,
+    LocalProtocolError,
+    Operation,
+    Rng,
+    brief,
+)
 
 MAX_SENDS = 2
 """Number of times that a request is sent before it times out."""
@@ -53,6 +61,7 @@ class Keeper(LabProtocol):
     Config = Config
     topology = None  # a new node is given a few contacts, and finds the rest
     description = "p2pkit.classroom._lab_descriptions:KEEPERS"
+    _last_way: object = ()  # what `another_way` has returned
 
     def __init__(self, ctx: Context, config: Any) -> None:
         super().__init__(ctx, config)
@@ -115,13 +124,28 @@ class Keeper(LabProtocol):
         def end(walk: Walk) -> None:
             way = []
             if not walk.value and path < self.config.paths:
-                way = self.another_way(key, list(asked.values()))
+                way = self._last_way = self.another_way(key, list(asked.values()))
             if way:
                 self._read(key, way, asked, path + 1)
             else:
                 self.ctx.emit(Read(key, walk.value))
 
         Walk(self, key, start, asked, end)
+
+    def _fit_for_check(self, host: str, port: int) -> str:
+        """Return to a check, as text, what `fits` says of a valid contact."""
+        return brief(self.fits(Contact(id_at(host), (host, port))))
+
+    def _thin_for_check(self, *hosts: str) -> list[str] | None:
+        """Return to a check the hosts that `thin` keeps; None if it returns that."""
+        kept: Any = self.thin([Contact(id_at(host), (host, 1)) for host in hosts])
+        if kept is None:
+            return None
+        return [x.address[0] if isinstance(x, Contact) else brief(x) for x in kept]
+
+    def _way_for_check(self) -> str:
+        """Return to a check the last result of `another_way`, if it has no contact."""
+        return "" if self._last_way else brief(self._last_way)
 
     # The routing table.
 

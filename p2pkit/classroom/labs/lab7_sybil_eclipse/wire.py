@@ -183,7 +183,7 @@ MESSAGES = (Find, Found, Store, Ping, Pong)
 SPEC = ProtocolSpec(
     codec=MsgpackCodec(*MESSAGES, max_bytes=MAX_BYTES),
     config=Config,
-    verbs=("publish", "read"),
+    verbs=("publish", "read", "_fit_for_check", "_thin_for_check", "_way_for_check"),
     events=(Read,),
     messages=MESSAGES,
 )

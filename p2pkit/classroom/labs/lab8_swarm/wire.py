@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Sequence
 from hashlib import blake2b
-from typing import Annotated, Any
+from typing import Annotated, Any, cast
 
 from msgspec import Meta
 
@@ -88,6 +88,7 @@ class Peer(LabProtocol):
     codec = MsgpackCodec(Have, Slot, Ask, Piece)
     Config = Config
     description = "p2pkit.classroom._lab_descriptions:SWARM"
+    _most_chosen = 0  # the length of the longest result of `give_to`
 
     def __init__(self, ctx: Context, config: Any) -> None:
         super().__init__(ctx, config)
@@ -126,6 +127,10 @@ class Peer(LabProtocol):
         liars = getattr(self, "liars", ())
         return (host, port) in liars or host in liars
 
+    def _most_chosen_for_check(self) -> int:
+        """Return to a check how many peers `give_to` has returned at most."""
+        return self._most_chosen
+
     def tell(self, pieces: Iterable[int]) -> None:
         """Announce pieces to all neighbors."""
         for peer in self.view:
@@ -156,6 +161,10 @@ class Peer(LabProtocol):
         self.turn += 1
         self.coming.clear()
         chosen = self.lacking() if self.config.is_generous else self.give_to()
+        if cast("object", chosen) is None:
+            reason = "give_to returned None, not a list of peers"
+            raise TypeError(reason)
+        self._most_chosen = max(self._most_chosen, len(chosen))
         self._unchoked = dict.fromkeys(chosen[: self.config.slots])
         for peer in self._unchoked:
             self.ctx.send(peer, Slot())
@@ -219,7 +228,13 @@ def draw(rng: Rng) -> Parameters:
 SPEC = ProtocolSpec(
     codec=Peer.codec,
     config=Config,
-    verbs=("share", "holds", "_piece_for_check", "_has_liar_for_check"),
+    verbs=(
+        "share",
+        "holds",
+        "_piece_for_check",
+        "_has_liar_for_check",
+        "_most_chosen_for_check",
+    ),
     events=(Got,),
     messages=(Have, Slot, Ask, Piece),
 )

@@ -7,6 +7,8 @@ from functools import partial
 from itertools import accumulate
 from typing import Any
 
+from msgspec import structs
+
 from p2pkit.classroom.labs._advice import (
     SOCKETS_ADVICE,
     advice_needs,
@@ -15,6 +17,7 @@ from p2pkit.classroom.labs._advice import (
     only_if,
 )
 from p2pkit.classroom.labs._deadlines import MAX_LATE_SHARE
+from p2pkit.classroom.labs._pace import at_pace, seconds
 from p2pkit.classroom.labs._repeatable import same_run
 from p2pkit.classroom.labs._runs import also_visible, on_sockets, verdict_on
 from p2pkit.classroom.labs.check import (
@@ -27,7 +30,7 @@ from p2pkit.classroom.labs.check import (
     essential,
     together,
 )
-from p2pkit.classroom.labs.evidence import seen_in
+from p2pkit.classroom.labs.evidence import seen_among, seen_in
 from p2pkit.classroom.labs.lab9_volunteers.wire import (
     SPEC,
     Accepted,
@@ -192,7 +195,24 @@ def _verdict(finding: Finding, run: Run) -> Verdict:
     points = [(event[0], float(i)) for i, event in enumerate(run.events(Accepted), 1)]
     curve = Curve("accepted", ((0.0, 0.0), *points))
     chart = Chart("Units that are decided", "seconds", "units", (curve,))
-    return verdict_on(run, [finding], chart)
+    return verdict_on(run, [_with_unsolved_unit(finding, run)], chart)
+
+
+def _with_unsolved_unit(finding: Finding, run: Run) -> Finding:
+    """Add to a failed finding the first unit without its true value, and its log."""
+    config: Any = run.scenario.config
+    values = {event.unit: event.value for _, _, event in run.events(Accepted)}
+    unit = next((x for x in range(config.units) if values.get(x) != x**2), None)
+    if finding.holds or unit is None:
+        return finding
+    state = f"got the wrong value {values[unit]}" if unit in values else "is still open"
+    entries = (
+        entry
+        for entry in run.journal.entries
+        if entry.node == run.names[0] and getattr(entry.message, "unit", None) == unit
+    )
+    measured = f"{finding.measured}; unit {unit} {state}"
+    return seen_among(run, structs.replace(finding, measured=measured), entries)
 
 
 def _new_server(subject: Subject, name: str, case: Case, **changes: Any) -> OneNode:
@@ -244,7 +264,11 @@ def accepts_on_quorum(subject: Subject, case: Case) -> Verdict:
         f"it takes {quorum} equal results",
         "a value is accepted as soon as `self.config.quorum` results have it",
         (f"{quorum - 1} of {quorum} votes for 70 in unit 3", few, []),
-        (f"vote number {quorum} for 70 in unit 3", enough, [Accepted(3, 70)]),
+        (
+            f"vote number {quorum} for 70 in unit 3, with its own claim",
+            enough,
+            [Accepted(3, 70)],
+        ),
     )
     differs = _emits(
         "a result that differs does not help",
@@ -300,6 +324,7 @@ def counts_fairly(subject: Subject, case: Case) -> Verdict:
     quorum = case["quorum"]
     for unit in (1, 2, 3):
         node.ask("assign", unit, quorum)
+    node.ask("assign", 4, NEIGHBORS)  # a task for another unit gives no vote
     repeated = _send_results(node, 1, [0] * quorum, 13)
     unasked = _send_results(node, 2, range(quorum, 2 * quorum), 13)
     changed = _send_results(node, 3, [0], 13)
@@ -311,7 +336,7 @@ def counts_fairly(subject: Subject, case: Case) -> Verdict:
             repeated,
         ),
         "a host that was not assigned the unit has no vote": (
-            f"{quorum} results from such hosts",
+            f"{quorum} results for unit 2 from hosts that got only unit 4",
             unasked,
         ),
         "a vote cannot be changed": (
@@ -409,6 +434,37 @@ def _check_own_deadlines(subject: Subject, case: Case) -> Finding:
     return deduction(finding)
 
 
+_LONGEST_WAIT = 32  # in deadlines
+_WAIT_PRECISION_S = 0.002
+
+
+def _describe_wait(subject: Subject, case: Case) -> str:
+    """Find by bisection, with a new server each time, how long a task is awaited."""
+    deadline_s = case["deadline_s"]
+
+    def is_replaced(after_s: float) -> bool:
+        node = _new_server(subject, "Planner", case, units=1, deadline_s=deadline_s)
+        _request_work(node, range(case["quorum"]))
+        _send_results(node, 0, range(1, case["quorum"]), 70)
+        node.wait(after_s)
+        return bool(_request_work(node, [NEIGHBORS - 1]))
+
+    low_s = 0.0
+    high_s = deadline_s
+    while not is_replaced(high_s):
+        if high_s >= _LONGEST_WAIT * deadline_s:
+            return f"it still waited for a silent host after {seconds(high_s)}"
+        low_s = high_s
+        high_s *= 2
+    while high_s - low_s > _WAIT_PRECISION_S:
+        middle_s = (low_s + high_s) / 2
+        if is_replaced(middle_s):
+            high_s = middle_s
+        else:
+            low_s = middle_s
+    return f"it waited {seconds(high_s)} for a silent host"
+
+
 def _request_overdue(node: OneNode, hosts: Sequence[int], due_s: float) -> Sent:
     """Request work soon after `due_s`, and again later if the server sends none."""
 
@@ -444,25 +500,28 @@ def assigns_replicas(subject: Subject, case: Case) -> Verdict:
     extra = voted + _request_work(node, range(quorum, NEIGHBORS))
     claim = "no host gets a unit that it holds"
     held = sends(claim, twice, "one Task", holds=len(twice) == 1)
+    copies = sends(
+        "at first a quorum of copies goes out",
+        first,
+        f"{quorum} times Task(unit=0)",
+        "votes and outstanding tasks both count toward `self.config.quorum`",
+        holds=_messages(first) == [Task(0)] * quorum,
+    )
+    dissent = sends(
+        "one dissent costs one more copy",
+        extra,
+        f"one Task(unit=0), after one vote for 13 and {quorum - 1} for 70",
+        "only the largest group of equal votes counts toward the quorum",
+        holds=_messages(extra) == [Task(0)],
+    )
+    is_one_extra = len(first) == quorum + 1 and len(twice) == 2
     findings = (
-        sends(
-            "at first a quorum of copies goes out",
-            first,
-            f"{quorum} times Task(unit=0)",
-            "votes and outstanding tasks both count toward `self.config.quorum`",
-            holds=_messages(first) == [Task(0)] * quorum,
-        ),
+        builds_on(not is_one_extra, "one host got two of the copies", copies),
         in_turn(
             sends("no host gets a unit that it has voted on", voted, []),
             only_if(twice, "a host that asks gets no task", held),
         ),
-        sends(
-            "one dissent costs one more copy",
-            extra,
-            f"one Task(unit=0), after one vote for 13 and {quorum - 1} for 70",
-            "only the largest group of equal votes counts toward the quorum",
-            holds=_messages(extra) == [Task(0)],
-        ),
+        builds_on(copies.holds, "the first copies are wrong", dissent),
         _check_no_idle_host(subject, case, with_deadlines=False),
         _check_one_task(subject, case),
     )
@@ -494,18 +553,19 @@ def reissues_tasks(subject: Subject, case: Case) -> Verdict:
         "a missed deadline does not undo the assignment",
         ("the last vote of the quorum after its deadline", late, [Accepted(0, 70)]),
     )
+    claim = "a silent host is replaced at its deadline"
+    rule = "a host is awaited for `self.config.deadline_s`, no less and no longer"
+    pace = ask(claim, True, weight=2.0)
+    if early or not due:
+        expected = f"{seconds(deadline_s)}, or up to {MAX_LATE_SHARE:.0%} longer"
+        pace = ask(claim, False, expected, _describe_wait(subject, case), rule, 2.0)
+    is_one = _messages(due) == [Task(0)]
+    replaced = sends(claim, due, "one Task after the deadline", rule, 2.0, holds=is_one)
     findings = (
-        sends(
-            "a silent host is replaced at its deadline",
-            early or due,
-            "nothing before the deadline" if early else "one Task after the deadline",
-            "a host is awaited for `self.config.deadline_s`, no less and no longer",
-            2.0,
-            holds=not early and _messages(due) == [Task(0)],
-        ),
-        only_if(due, "no new copy went out", counts),
-        _check_no_idle_host(subject, case, with_deadlines=True),
-        _check_own_deadlines(subject, case),
+        in_turn(pace := seen_in(node, pace), replaced),
+        only_if(early or due, "no new copy went out", counts),
+        at_pace(pace, _check_no_idle_host(subject, case, with_deadlines=True)),
+        at_pace(pace, _check_own_deadlines(subject, case)),
     )
     return Verdict(
         essential(first_advice_only(findings), 0), case.seed, node.last_events()

@@ -1,9 +1,12 @@
 """Checks 2.1 to 2.3: bencoding, and classifying DHT datagrams."""
 
+from collections.abc import Iterator
 from functools import partial
+from types import NoneType
 from typing import Any
 
-from p2pkit.classroom.labs.check import Case, check, essential
+from p2pkit.classroom.labs._advice import builds_on
+from p2pkit.classroom.labs.check import Case, check, deduction, essential
 from p2pkit.classroom.labs.lab6_bandwidth.checks.headers import each_apart
 from p2pkit.classroom.labs.lab6_bandwidth.frames import dht_frames
 from p2pkit.core import Rng
@@ -12,6 +15,7 @@ from p2pkit.core.libraries import bdecode, bencode
 from p2pkit.harness import Finding, StudentError, Subject, Verdict, apart, ask
 from p2pkit.harness.scenarios.comparison import (
     Call,
+    Text,
     abridged,
     call_text,
     calls_of,
@@ -25,6 +29,9 @@ EACH_TYPE = b"d1:ali-12e10:0123456789dee1:y1:re"
 
 DECOY = b"1:q9:find_node1:t2:aa1:y1:q"
 """Bytes that look like the end of a query, to embed in another message's value."""
+
+TOO_DEEP = b"l" * 10_000
+"""Fits into a datagram, and exceeds the recursion limit of a notebook too."""
 
 
 @check(
@@ -66,8 +73,13 @@ def classifies_datagrams(subject: Subject, case: Case) -> Verdict:
     calls = calls_of(subject, "kind", [(x, datagram_kind(x)) for x in payloads])
     names = sorted({call.expected for call in calls} - {""})
     findings = [_kind_finding(name, calls) for name in names]
-    findings.append(apart("contents do not deceive it", lambda: _check_decoys(subject)))
-    return Verdict(essential(findings, -1), case.seed)
+    is_named = all(finding.holds for finding in findings)
+    decoys = apart("contents do not deceive it", lambda: _check_decoys(subject))
+    findings.append(builds_on(is_named, "it is wrong for plain datagrams too", decoys))
+    if is_named and decoys.holds:  # or it would repeat a failure
+        claim = "`y` alone gives the type, and an unknown one gives None"
+        findings.append(deduction(apart(claim, partial(_check_types, subject, claim))))
+    return Verdict(essential(findings, len(names)), case.seed)
 
 
 @check(
@@ -96,7 +108,29 @@ def rejects_malformed(subject: Subject, case: Case) -> Verdict:
     cases = [(data, None) for data in (*cut, *strange, *mistyped)]
     rule = "`kind` raises no error, whatever the bytes are"
     none = apart(claim, partial(returns, claim, subject, "kind", cases, rule))
-    return Verdict(essential((*findings, none), 0, 1), case.seed)
+    findings += (none,)
+    if all(finding.holds for finding in findings):  # or they would repeat a failure
+        findings += tuple(map(deduction, _check_hostile(subject)))
+    return Verdict(essential(findings, 0, 1), case.seed)
+
+
+def _check_hostile(subject: Subject) -> Iterator[Finding]:
+    claim = "a key that is no byte string raises ValueError"
+    yield _check_rejected(subject, claim, [b"di1ei2ee"])
+
+    def survives(claim: str, data: bytes, expected: str, *types: type) -> Finding:
+        def is_allowed(result: Any, _: Any) -> bool:
+            return isinstance(result, types)
+
+        cases = [(data, Text(expected))]
+        return apart(
+            claim, partial(returns, claim, subject, "kind", cases, same=is_allowed)
+        )
+
+    claim = "`kind` raises no error for a name that is not UTF-8"
+    yield survives(claim, b"d1:q1:\xff1:y1:qe", "any text, or None", str, NoneType)
+    claim = "`kind` gives None for a datagram that is nested too deeply to decode"
+    yield survives(claim, TOO_DEEP, "None", NoneType)
 
 
 def dht_payloads(nodes: int, seed: int) -> list[bytes]:
@@ -152,6 +186,20 @@ def _check_decoys(subject: Subject) -> Finding:
     cases = [(bencode(message), kind) for message, kind in messages]
     rule = 'only the keys b"y" and b"q" of the outer dictionary count'
     return returns("contents do not deceive it", subject, "kind", cases, rule)
+
+
+def _check_types(subject: Subject, claim: str) -> Finding:
+    cases = [
+        (b"d1:y1:xe", None),
+        (b"d1:y0:e", None),
+        (b"d1:q4:ping1:y1:re", "reply"),
+        (b"d1:q4:ping1:y1:ee", "error"),
+        (b"d1:q4:ping1:y1:xe", None),
+        (b"d1:q4:pinge", None),
+        (b"d1:ele1:q4:ping1:rde1:y1:qe", "ping"),
+    ]
+    rule = 'the value of b"y" is b"q", b"r" or b"e", whichever other keys there are'
+    return returns(claim, subject, "kind", cases, rule)
 
 
 def _check_rejected(subject: Subject, claim: str, data: list[bytes]) -> Finding:

@@ -1,9 +1,13 @@
 """Checks 5.1 to 5.4: a protocol that delivers the same data in fewer bytes."""
 
-from collections.abc import Iterator
-from typing import Any
+from collections.abc import Iterator, Sequence
+from math import inf
+from typing import Any, NamedTuple
+
+from msgspec.structs import replace
 
 from p2pkit.classroom.labs._advice import SOCKETS_ADVICE, only_if
+from p2pkit.classroom.labs._pace import seconds
 from p2pkit.classroom.labs._runs import (
     also_visible,
     on_sockets,
@@ -11,8 +15,8 @@ from p2pkit.classroom.labs._runs import (
     success_rate,
     verdict_on,
 )
-from p2pkit.classroom.labs.check import Case, check, deduction, essential
-from p2pkit.classroom.labs.evidence import seen_in, worst
+from p2pkit.classroom.labs.check import ROUNDING, Case, check, deduction, essential
+from p2pkit.classroom.labs.evidence import seen_among, worst
 from p2pkit.classroom.labs.lab6_bandwidth.wire import (
     HEADER_BYTES,
     SPEC,
@@ -80,22 +84,24 @@ def delivers_values(subject: Subject, case: Case) -> Verdict:
     arrived = [delay_s is not None for delay_s in delays_s]
     late = [delay_s is None or delay_s > DEADLINE_S for delay_s in delays_s]
     honest = [_holds_newest(run) for run in runs]
+    reaches = Finding(
+        "every value reaches every station",
+        float(all(arrived)),
+        f"{len(arrived):,} arrivals in {len(runs)} runs",
+        f"{sum(arrived):,}",
+        "a station passes on each value that is new to it",
+        2.0,
+    )
+    is_soon = Finding(
+        f"and within {DEADLINE_S:g} s, where nothing is lost",
+        float(not any(late)),
+        "all of them",
+        f"{late.count(False):,} of {len(late):,}",
+        "forward an update at once to all neighbors except the sender",
+    )
     findings = (
-        Finding(
-            "every value reaches every station",
-            float(all(arrived)),
-            f"{len(arrived):,} arrivals in {len(runs)} runs",
-            f"{sum(arrived):,}",
-            "a station passes on each value that is new to it",
-            2.0,
-        ),
-        Finding(
-            f"and within {DEADLINE_S:g} s, where nothing is lost",
-            float(not any(late)),
-            "all of them",
-            f"{late.count(False):,} of {len(late):,}",
-            "forward an update at once to all neighbors except the sender",
-        ),
+        _with_late_value(reaches, runs),
+        _with_late_value(is_soon, runs, DEADLINE_S),
         ask(
             "holds(station) is the newest value at every station",
             bool(arrived) and all(honest),
@@ -133,9 +139,46 @@ def byte_cost(subject: Subject, case: Case) -> Verdict:
         f"{wire:,.0f} bytes a run",
         "each datagram counts, with its headers of 42 bytes",
     )
+    if not finding.holds:
+        finding = replace(finding, measured=f"{finding.measured}; {_spending(runs[0])}")
     finding = only_if(there, "some values do not arrive", finding)
     findings = essential((finding, _check_versions(thrifty, case)), 0)
     return verdict_on(worst(runs, _is_complete), findings)
+
+
+def _spending(run: Run) -> str:
+    """Describe how often a station sends each kind of message."""
+    counts = run.journal.counts()
+    stations = run.scenario.nodes
+    digests = counts.get("Digest", 0)
+    period = "never"
+    if digests:
+        period = f"every {seconds(DURATION_S * stations / digests)}"
+    return (
+        f"a station sent {counts.get('Readings', 0) / stations / CHANGES:.1f} Readings "
+        f"and {counts.get('Versions', 0) / stations / CHANGES:.1f} Versions per "
+        f"measurement, and a Digest {period} (`period_s` is {Config().period_s:g})"
+    )
+
+
+def _with_late_value(
+    finding: Finding, runs: Sequence[Run], deadline_s: float = inf
+) -> Finding:
+    """Add to a failed finding the first value that is late or missing, with its log."""
+    if finding.holds:
+        return finding
+    run, (source, name, at_s, delay_s) = next(
+        (run, delivery)
+        for run in runs
+        for delivery in _deliveries(run)
+        if delivery.delay_s is None or delivery.delay_s > deadline_s
+    )
+    outcome = "never got" if delay_s is None else f"waited {seconds(delay_s)} for"
+    value = f"the value that {source} measured at T={at_s:.3f}"
+    finding = replace(finding, measured=f"{finding.measured}; {name} {outcome} {value}")
+    until_s = inf if delay_s is None else at_s + delay_s + ROUNDING
+    entries = (x for x in run.journal.entries if x.node == name and x.at_s <= until_s)
+    return seen_among(run, finding, entries)
 
 
 def _check_later_values(subject: Subject, case: Case) -> Finding:
@@ -161,7 +204,7 @@ def _check_later_values(subject: Subject, case: Case) -> Finding:
         "each version of a reading is news, whatever was sent before",
         2.0,
     )
-    return seen_in(later, deduction(finding))
+    return _with_late_value(deduction(finding), [later], DEADLINE_S)
 
 
 def _check_versions(thrifty: type[Any], case: Case) -> Finding:
@@ -188,10 +231,10 @@ def _check_versions(thrifty: type[Any], case: Case) -> Finding:
             else type(packet.message).__name__
             for packet in sent
         ]
-        if got != right:
+        if got != right or any(packet.to != node.neighbors[1] for packet in sent):
             reply = right[0] if right else "nothing"
             reply = reply if isinstance(reply, str) else f"Readings of stations {reply}"
-            expected = f"{reply}, since it holds {held}"
+            expected = f"{reply} to neighbor 1, since it holds {held}"
             finding = sends(claim, sent, expected, rule, 0.2, holds=False)
     return finding
 
@@ -231,7 +274,7 @@ def survives_loss(subject: Subject, case: Case) -> Verdict:
         rate,
         "anti-entropy repairs a loss: Digest, then Versions",
     )
-    return verdict_on(worst(runs, _is_complete), [finding])
+    return verdict_on(runs[-1], [_with_late_value(finding, runs)])
 
 
 @check(
@@ -259,7 +302,7 @@ def runs_on_sockets(subject: Subject, case: Case) -> Verdict:
         sum(arrived),
         SOCKETS_ADVICE,
     )
-    return verdict_on(run, [finding])
+    return verdict_on(run, [_with_late_value(finding, [run])])
 
 
 def own_run(subject: Subject, case: Case) -> Run:
@@ -308,17 +351,30 @@ def scenario_of(case: Case, seed: int) -> Scenario:
     )
 
 
-def delays(run: Run) -> Iterator[float | None]:
-    """Yield how long each value took to each other station; None if it never came.
+class _Delivery(NamedTuple):
+    """The way of a value from the station that measured it to another."""
 
-    Only the last value of each station counts: older ones may be skipped.
-    """
+    source: str
+    receiver: str
+    at_s: float  # of the measurement
+    delay_s: float | None  # None if it never came
+
+
+def delays(run: Run) -> Iterator[float | None]:
+    """Yield how long each value took to each other station; None if it never came."""
+    return (delivery.delay_s for delivery in _deliveries(run))
+
+
+def _deliveries(run: Run) -> Iterator[_Delivery]:
+    """Yield the deliveries of each station's last value: older ones may be skipped."""
     heard = _arrivals(run)
+    names = run.names
     for station, (at_s, value) in _newest_values(run).items():
-        for number, name in enumerate(run.names):
+        for number, name in enumerate(names):
             if number != station:
                 came_s = heard.get((name, station, value))
-                yield None if came_s is None else came_s - at_s
+                delay_s = None if came_s is None else came_s - at_s
+                yield _Delivery(names[station], name, at_s, delay_s)
 
 
 def _arrivals(run: Run) -> dict[tuple[str, int, bytes], float]:

@@ -23,7 +23,7 @@ from p2pkit.classroom.labs.check import (
     exact,
     near,
 )
-from p2pkit.classroom.labs.evidence import worst
+from p2pkit.classroom.labs.evidence import seen_among, worst
 from p2pkit.classroom.labs.lab7_sybil_eclipse import keeper, wire
 from p2pkit.classroom.labs.lab7_sybil_eclipse.keeper import Keeper
 from p2pkit.classroom.labs.lab7_sybil_eclipse.scenarios import (
@@ -37,6 +37,7 @@ from p2pkit.classroom.labs.lab7_sybil_eclipse.scenarios import (
     messages_sent_by,
     read_scenario,
     read_successes,
+    readers_of,
     reads_overlay,
     target_calls,
     trusted,
@@ -86,6 +87,7 @@ from p2pkit.harness.scenarios.comparison import (
     result_of,
     sends,
 )
+from p2pkit.harness.scenarios.message_journal import Entry
 from p2pkit.harness.scenarios.mock_neighbors import Sent
 from p2pkit.harness.scenarios.student_protocol import examined
 
@@ -137,7 +139,7 @@ def grinds_ids(subject: Subject, case: Case) -> Verdict:
                 holds=nearer == len(set(valid)) - 1,
             ),
         ),
-        _check_second_key(subject, key, tries, names),
+        _check_second_key(subject, key, tries, slots, names),
     )
     return Verdict(essential(findings, 1), case.seed)
 
@@ -156,17 +158,17 @@ def predicts_tries(subject: Subject, case: Case) -> Verdict:
 
 
 def _check_second_key(
-    subject: Subject, key: int, tries: int, first: list[int]
+    subject: Subject, key: int, tries: int, slots: int, first: list[int]
 ) -> Finding:
     def best(key: int) -> set[int]:
-        return set(sorted(range(tries), key=lambda x: make_id(x) ^ key)[: len(first)])
+        return set(sorted(range(tries), key=lambda x: make_id(x) ^ key)[:slots])
 
-    is_first_right = set(first) == best(key)
+    is_first_right = sorted(first) == sorted(best(key))
     other = key ^ (1 << ID_BITS) - 1
-    second = set(run_grind(subject, other, tries, len(first)))
+    second = set(run_grind(subject, other, tries, slots))
     finding = compare(
         "a second call keeps the nearest to its own key",
-        f"{call_text('grind', (other, tries, len(first)))} returned",
+        f"{call_text('grind', (other, tries, slots))} returned",
         sorted(second),
         sorted(nearest := best(other)),
         weight=2.0,
@@ -395,7 +397,28 @@ def _loss_finding(claim: str, attacks: list[AttackRun], rule: str) -> Finding:
     credit = 1.0 if share >= FULL_CREDIT else 0.5 if share >= HALF_CREDIT else 0.0
     expected = f"{FULL_CREDIT:.0%} lost, half of the points from {HALF_CREDIT:.0%} on"
     measured = f"{share:.0%} of {len(read_outcomes(attacks))} reads lost"
-    return Finding(claim, credit, expected, measured, rule)
+    finding = Finding(claim, credit, expected, measured, rule)
+    return with_read(finding, attacks, is_found=True)
+
+
+def with_read(finding: Finding, attacks: list[AttackRun], *, is_found: bool) -> Finding:
+    """Attach to a failed finding the first read that found the value, or missed it."""
+    for run, town in attacks if not finding.holds else ():
+        readers = readers_of(run, town.key)
+        for reader, ok in zip(readers, read_successes(run, town.value), strict=True):
+            if ok == is_found:
+                outcome = "finds" if ok else "misses"
+                title = f"{reader} reads {town.key:08x}, and {outcome} the value:"
+                return seen_among(run, finding, _read_by(reader, run, town.key), title)
+    return finding
+
+
+def _read_by(reader: str, run: Run, key: int) -> list[Entry]:
+    """Return the requests of a node about a key, and their replies."""
+    entries = [x for x in run.journal.entries if x.node == reader]
+    finds = (x.message for x in entries if x.way == "sent" and type(x.message) is Find)
+    tids = {find.tid for find in finds if find.key == key}
+    return [x for x in entries if getattr(x.message, "tid", None) in tids]
 
 
 def reads_verdict(findings: Iterable[Finding], case: Case, last: AttackRun) -> Verdict:

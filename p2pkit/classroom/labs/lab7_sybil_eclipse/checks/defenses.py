@@ -1,9 +1,17 @@
 """Checks of the defenses: admission, eviction and disjoint paths."""
 
 from collections.abc import Callable
+from functools import partial
 from typing import Any
 
-from p2pkit.classroom.labs._advice import advice_needs, first_advice_only, only_if
+from msgspec.structs import replace
+
+from p2pkit.classroom.labs._advice import (
+    advice_needs,
+    builds_on,
+    first_advice_only,
+    only_if,
+)
 from p2pkit.classroom.labs._repeatable import same_run
 from p2pkit.classroom.labs._runs import also_visible, verdict_on
 from p2pkit.classroom.labs.check import Case, check, deduction, essential
@@ -17,6 +25,7 @@ from p2pkit.classroom.labs.lab7_sybil_eclipse.checks.attack import (
     read_outcomes,
     reads_verdict,
     share_read,
+    with_read,
 )
 from p2pkit.classroom.labs.lab7_sybil_eclipse.keeper import Keeper
 from p2pkit.classroom.labs.lab7_sybil_eclipse.scenarios import (
@@ -46,7 +55,7 @@ from p2pkit.classroom.labs.lab7_sybil_eclipse.wire import (
     config_of,
     key_of,
 )
-from p2pkit.core import Address, Contact, Rng
+from p2pkit.core import Address, Contact, LabError, Rng
 from p2pkit.core.driver import seeded
 from p2pkit.core.value_text import counted
 from p2pkit.faults import Constant, Link
@@ -102,50 +111,88 @@ def admits_honest_peers(subject: Subject, case: Case) -> Verdict:
     ]
     crowd = [contact_at((nets[-1], machine)) for machine in range(1, 1 + SAME_SUBNET)]
     node = _new_node(subject, case, "Gated", k=LARGE_K)
+    order = _check_order(node, honest[:6])
     meet(node, rng.sample([*honest, *forged], HONEST + FORGED) + crowd)
     table = contacts_of(node, [*honest, *forged, *crowd], honest[:2])
-    kept = [
-        sum(contact in table for contact in group) for group in (honest, forged, crowd)
-    ]
-    closed = kept[1] < FORGED / 2 or kept[2] < SAME_SUBNET / 2
-    findings = (
-        only_if(
-            closed,
-            "it also admits most of the contacts that it must reject",
-            compare(
-                "a contact whose id matches its address is admitted",
-                f"of {HONEST} such contacts, each in its own /24, it rejected",
-                _some([contact for contact in honest if contact not in table]),
-                _some([]),
-                "neither `fits` nor `thin` may reject honest contacts",
-            ),
-        ),
-        only_if(
-            any(kept[:2]),
-            "it admits no honest contact either",
-            compare(
-                "a contact whose id does not match its address is rejected",
-                f"of {FORGED} such contacts, it admitted",
-                _some([contact for contact in forged if contact in table]),
-                _some([]),
-                "the id must equal the one derived from the contact's host",
-                1.5,
-            ),
-        ),
-        compare(
-            "only the first contact of a /24 is admitted",
-            f"of {SAME_SUBNET} contacts of one /24, it admitted",
-            _some([contact for contact in crowd if contact in table]),
-            _some(crowd[:1]),
-            "`thin` keeps the first contact of each `net_of(host)`, in order",
-            1.5,
-        ),
-        apart("a lookup applies the same rules", lambda: _check_lookup(subject, case)),
-        _check_whole_id(subject, case, honest),
+    rejected = [contact for contact in honest if contact not in table]
+    admitted = [contact for contact in forged if contact in table]
+    neighbors = [contact for contact in crowd if contact in table]
+
+    def offered_again(finding: Finding, contacts: list[Contact]) -> Finding:
+        """Give a failed finding the log of the first contacts that it is about."""
+        if finding.holds:
+            return finding
+        node._peer_ids = {contact.address: contact.id for contact in contacts[:2]}
+        node._begin_case()
+        meet(node, contacts[:2])
+        contacts_of(node, contacts[:2], honest[:2])
+        return seen_in(node, finding)
+
+    admits = compare(
+        "a contact whose id matches its address is admitted",
+        f"of {HONEST} such contacts, each in its own /24, it rejected",
+        _some(rejected),
+        _some([]),
+        "neither `fits` nor `thin` may reject honest contacts",
     )
+    if rejected:
+        fit = node.ask("_fit_for_check", *rejected[0].address)
+        measured = f"{admits.measured}, for which `fits` returned {fit}"
+        admits = offered_again(replace(admits, measured=measured), rejected)
+    rejects = compare(
+        "a contact whose id does not match its address is rejected",
+        f"of {FORGED} such contacts, it admitted",
+        _some(admitted),
+        _some([]),
+        "the id must equal the one derived from the contact's host",
+        1.5,
+    )
+    rejects = offered_again(rejects, admitted)
+    thins = compare(
+        "only the first contact of a /24 is admitted",
+        f"of {SAME_SUBNET} contacts of one /24, it admitted",
+        _some(neighbors),
+        _some(crowd[:1]),
+        "`thin` keeps the first contact of each `net_of(host)`, in order",
+        1.5,
+    )
+    thins = offered_again(thins, neighbors or crowd)
+    closed = len(admitted) < FORGED / 2 or len(neighbors) < SAME_SUBNET / 2
+    lookup = apart(
+        "a lookup applies the same rules", lambda: _check_lookup(subject, case)
+    )
+    has_honest = len(rejected) < HONEST
+    is_table_right = admits.holds and rejects.holds and thins.holds
+    findings = [
+        only_if(
+            closed, "it also admits most of the contacts that it must reject", admits
+        ),
+        only_if(has_honest or admitted, "it admits no honest contact either", rejects),
+        builds_on(has_honest, "it admits no honest contact", thins),
+        builds_on(is_table_right, "its routing table breaks these rules too", lookup),
+        _check_whole_id(subject, case, honest),
+    ]
+    if is_table_right:  # or it would repeat a failure
+        findings.append(deduction(order))
     return Verdict(
         essential(first_advice_only(findings), 0, 1, 2), case.seed, node.last_events()
     )
+
+
+def _check_order(node: OneNode, contacts: list[Contact]) -> Finding:
+    """Call `thin`; raise `LabError` if it returns None, which stops the node."""
+    hosts = [contact.address[0] for contact in contacts]
+    if (kept := node.ask("_thin_for_check", *hosts)) is None:
+        reason = "thin returned None, not a list of contacts"
+        raise LabError(reason)
+    finding = compare(
+        "`thin` keeps the order of the contacts",
+        f"given contacts at {hosts}, it returned those at",
+        list(kept),
+        [host for host in hosts if host in kept],
+        "a lookup passes them by distance, and queries the first `k` that are left",
+    )
+    return seen_in(node, finding)
 
 
 @check(
@@ -195,13 +242,14 @@ def reads_finding(
     good = read_outcomes(attacks)
     share = share_of(good)
     partly = enough - (MIN_SUCCESS - PARTIAL_SUCCESS)
-    return Finding(
+    finding = Finding(
         claim,
         1.0 if share >= enough else 0.5 if share >= partly else 0.0,
         f"{enough:.0%} of all reads, half of the points from {partly:.0%} on",
         f"{share:.0%} of {len(good)} reads",
         rule,
     )
+    return with_read(finding, attacks, is_found=False)
 
 
 def contacts_of(
@@ -300,12 +348,14 @@ _PING_DRAWS = 10
 )  # fmt: skip
 @also_visible("with k = 6", k=6)
 def keeps_live_contacts(subject: Subject, case: Case) -> Verdict:
+    first = _check_live_oldest(subject, case)
+    if_first = partial(builds_on, first.holds, "it is wrong for a live oldest contact")
     findings = (
-        _check_live_oldest(subject, case),
-        _check_dead_oldest(subject, case),
+        first,
+        if_first(_check_dead_oldest(subject, case)),
         _check_newcomers(subject, case),
         _check_later_newcomers(subject, case),
-        _check_later_pings(subject, case),
+        if_first(_check_later_pings(subject, case)),
     )
     return Verdict(essential(first_advice_only(findings), 0), case.seed)
 
@@ -355,7 +405,8 @@ def _check_newcomers(subject: Subject, case: Case) -> Finding:
         _answer(node, old, later)
     table = contacts_of(node, old, old)
     most = 2 * len(new)
-    few = ask("a newcomer causes two pings at most", pings <= most, most, pings)
+    measured = f"{pings} pings for {len(new)} newcomers"
+    few = ask("a newcomer causes two pings at most", pings <= most, most, measured)
     finding = ask(
         f"{len(new)} new contacts evict no responsive contact",
         table == set(old),
@@ -454,6 +505,7 @@ DEFENSE_BANDS = Bands(((1.5, 1.0), (2.0, 0.5), (3.0, 0.25)), floor=0.7)
     "5.1", "`Guarded` tries a disjoint path when a lookup fails", points=4,
     kind="one peer", names=GUARDED_DEPS, needs=("3.1",),
 )  # fmt: skip
+@advice_needs(admits_honest_peers)
 @also_visible("with k = 6", k=6)
 def tries_disjoint_paths(subject: Subject, case: Case) -> Verdict:
     node = _new_node(subject, case, "Guarded", paths=DISJOINT)
@@ -472,6 +524,8 @@ def tries_disjoint_paths(subject: Subject, case: Case) -> Verdict:
     events = node.last_events()
     count = len(set(asked))
     measured = f"a read of an absent key asked {counted(count, 'peer')}"
+    if count < DISJOINT * k and (way := node.ask("_way_for_check")):
+        measured += f", and then `another_way` returned {way}"
     findings = (
         ask(
             "a path that found nothing is followed by another one",
@@ -492,12 +546,16 @@ def tries_disjoint_paths(subject: Subject, case: Case) -> Verdict:
                 "`another_way` leaves out the contacts in `asked`",
             ),
         ),
-        ask(
-            f"and each path begins with {k} peers, if there are so many",
-            count == DISJOINT * k,
-            f"{DISJOINT * k} peers",
-            measured,
-            "`another_way` returns at least `self.config.k` of the remaining contacts",
+        builds_on(
+            count > k,
+            "it tries only one path",
+            ask(
+                f"and each path begins with {k} peers, if there are so many",
+                count == DISJOINT * k,
+                f"{DISJOINT * k} peers",
+                measured,
+                "`another_way` returns at least `self.config.k` of the other contacts",
+            ),
         ),
         deduction(
             compare(
