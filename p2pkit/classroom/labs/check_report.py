@@ -26,17 +26,17 @@ WIDTH = "44em"
 NO_PICTURES = "P2PKIT_NO_PICTURES"
 """Environment variable that, if not empty, disables pictures in notebooks."""
 
-MARKS = {"yes": "&#10003;", "part": "&#9681;", "no": "&#10007;"}
-"""Symbols for passed, partly passed and failed; distinct in grayscale too."""
+MARKS = {"yes": "&#10003;", "part": "&#9681;", "no": "&#10007;", "open": "?"}
+"""Symbols for passed, partly passed, failed and untested; distinct in grayscale too."""
 
-OUTCOMES = {"yes": "met", "part": "partly met", "no": "not met"}
+OUTCOMES = {"yes": "met", "part": "partly met", "no": "not met", "open": NOT_TESTED}
 """The words before a requirement, which alone would read as a statement of fact."""
 
 HINT_LABEL = "rule"
 """The word before a hint, which states what is tested and does not blame any code."""
 
-COLORS = {"yes": "#1a8f5a", "part": "#b87900", "no": "#d9402a"}
-"""Passed, partly passed and failed; legible on light and dark backgrounds."""
+COLORS = {"yes": "#1a8f5a", "part": "#b87900", "no": "#d9402a", "open": "#808080"}
+"""Passed, partly passed, failed and untested; legible on light and dark backgrounds."""
 
 
 @dataclass(frozen=True)
@@ -206,10 +206,12 @@ def _finding_html(finding: Finding) -> str:
 
 
 def _outcome(finding: Finding) -> str:
-    return NOT_TESTED if finding.expected == NOT_TESTED else OUTCOMES[_mark(finding)]
+    return OUTCOMES[_mark(finding)]
 
 
 def _mark(finding: Finding) -> str:
+    if finding.expected == NOT_TESTED:
+        return "open"
     return "yes" if finding.holds else "part" if finding.share > 0 else "no"
 
 

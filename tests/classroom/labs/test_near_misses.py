@@ -26,7 +26,7 @@ def points(slug: str, cells: str, check_id: str, old: str, new: str) -> set[floa
     [
         ("1.1", "self.heard_s[sender] = self.ctx.now()", "pass", 0),
         ("1.1", "get(peer, self.started_s)", "get(peer, self.ctx.now())", 2.5),
-        ("1.1", "> self.config.silence_s", "> 2 * self.config.silence_s", 2.5),
+        ("1.1", "> self.config.silence_s", "> 2 * self.config.silence_s", 1.25),
         (
             "1.1",
             "get(peer, self.started_s)",

@@ -4,7 +4,10 @@ import re
 
 import pytest
 
+from p2pkit.classroom.labs import LabSession, find
+from p2pkit.classroom.labs.check_report import CheckReport
 from tests.classroom.labs.solutions import COURSE
+from tests.classroom.labs.solved_classes import names_with
 from tests.classroom.labs.wrong_waits import (
     Report,
     Wait,
@@ -90,3 +93,48 @@ def test_a_true_report_has_no_false_line():
     text = PACE + "  not tested: it counts\n  met: it asks\n  not met: all arrives"
 
     assert false_lines(WAIT, Report(text, frozenset({(2.0, 1.0)}))) == []
+
+
+def report_on(slug, check_id, edit):
+    lab = find(slug)
+    verdict = LabSession(lab, names_with(slug, edit))._examine(check_id)
+    return CheckReport(lab[check_id], verdict, 0.0)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("check_id", "claim"),
+    [("2.1", "to a random one each time"), ("2.2", "each rumor has its own count")],
+)
+def test_a_monger_that_counts_timeouts_is_blamed_for_one_rule(check_id, claim):
+    edit = "monger", "    replies += 1", "replies += 1"
+
+    text = repr(report_on("lab1_gossip", check_id, edit))
+
+    assert f"not tested: {claim}" in text
+    assert text.count("not met") == 1
+
+
+@pytest.mark.slow
+def test_the_log_of_an_early_death_has_the_members_that_the_finding_names():
+    # Only members that never sent a beat die early, so the wait itself is right.
+    edit = "heartbeat", "get(peer, self.started_s)", "get(peer, -9.0)"
+
+    verdict = report_on("lab5_failure_detection", "1.1", edit).verdict
+
+    [finding] = [x for x in verdict.findings if not x.holds]
+    deaths = [line for line in verdict.events if "reports Down" in line]
+    assert deaths
+    assert all(line.rpartition("about ")[2] in finding.measured for line in deaths)
+    assert not any("-> node: Beat" in line for line in verdict.events)
+
+
+@pytest.mark.slow
+def test_an_untested_rule_has_neither_a_tick_nor_a_cross():
+    edit = "monger", "self.next_round()", "self.sleep(1)"
+
+    paragraphs = report_on("lab1_gossip", "2.1", edit)._repr_html_().split("<p")
+
+    untested = [text for text in paragraphs if "not tested" in text]
+    assert untested
+    assert not any("&#10003;" in text or "&#10007;" in text for text in untested)

@@ -8,16 +8,22 @@ from typing import Any
 from p2pkit.classroom.labs._advice import SOCKETS_ADVICE, first_advice_only, only_if
 from p2pkit.classroom.labs._deadlines import (
     MAX_LATE_SHARE,
-    is_on_schedule,
+    deductions,
     next_sent,
     wait_longer,
+)
+from p2pkit.classroom.labs._pace import (
+    at_pace,
+    needs_pace,
+    on_schedule,
+    times_of,
+    watch_until,
 )
 from p2pkit.classroom.labs._repeatable import same_contents
 from p2pkit.classroom.labs._runs import also_visible, configured, on_sockets, verdict_on
 from p2pkit.classroom.labs.check import Case, check, deduction, essential, exact, near
 from p2pkit.classroom.labs.evidence import seen_in, worst
 from p2pkit.classroom.labs.lab0_wire import wire
-from p2pkit.core import brief
 from p2pkit.core.driver import seeded
 from p2pkit.core.value_text import counted
 from p2pkit.faults import Constant, Link
@@ -44,6 +50,7 @@ from p2pkit.harness.scenarios.comparison import (
     sends,
 )
 from p2pkit.harness.scenarios.findings import in_turn
+from p2pkit.harness.scenarios.mock_neighbors import Sent
 
 PINGER_DEPS = ("Pinger", "tick")
 
@@ -136,35 +143,25 @@ def retransmits(subject: Subject, case: Case) -> Verdict:
     node = _single_node(subject, case)
     node.ask("ping", 1, 5)
     at_once = node.take()
-    later = node.wait(config.timeout_s * config.tries * 3)
+    later = _wait_for_end(node, config)
+    pace = _check_pace(node, config)
     what = "it emitted"
     gave_up = [wire.GaveUp(5)]
     ends = compare("after the last try it gives up", what, node.ctx.events, gave_up)
     node.hear(1, wire.Pong(5, 9))
     late = compare("a late pong is ignored", what, node.ctx.events, gave_up)
-    other = _single_node(subject, case)
-    other.ask("ping", 1, 6)
-    other.wait(config.timeout_s * 1.5)
-    more = other.hear(1, wire.Pong(6, 9))
-    more += other.hear(1, wire.Pong(6, 9))  # a duplicate
-    more += other.wait(config.timeout_s * 10)
-    claim = "an answer is reported once, with its number of tries"
-    what = "after a pong at 1.5 timeouts, it had emitted"
-    right = [wire.Answered(6, 2)]
-    reported = compare(claim, what, other.ctx.events, right, _TRIES_RULE, 2.0)
-    ended = in_turn(sends("no try follows a pong", more, []), reported)
     findings = (
         Finding(
-            "a ping is sent at once, and retransmitted after each timeout",
+            "a ping is sent at once, and without a reply `tries` times in all",
             (bool(later) + (len(at_once) == 1 and len(later) == config.tries - 1)) / 2,
             f"1 ping at once, and {config.tries - 1} later",
             f"at once: {listed(at_once, node)}; later: {listed(later, node)}",
             "after each timeout ask again, `self.config.tries` times in all",
             2.0,
         ),
-        _check_schedule(subject, case),
+        deduction(in_turn(_check_recipient(subject, case), pace)),
         in_turn(ends, late),
-        seen_in(other, ended),
+        _check_second_try(subject, case, pace, times_of(node, wire.Ping)),
         _check_later_pings(subject, case),
     )
     graded = essential(first_advice_only(findings), 0)
@@ -195,27 +192,66 @@ def _check_report(subject: Subject, case: Case, tries: int) -> Finding:
     return seen_in(node, finding)
 
 
-def _check_schedule(subject: Subject, case: Case) -> Finding:
-    """Check the recipient and the time of each try, and when the node gives up."""
-    timeout_s = _config(case).timeout_s
+def _wait_for_end(node: OneNode, config: wire.Config) -> Sent:
+    """Let a ping go unanswered until it ends, or has had too many tries."""
+
+    def is_over() -> bool:
+        return bool(node.ctx.events) or len(times_of(node, wire.Ping)) > config.tries
+
+    due_s = config.tries * config.timeout_s
+    return node.wait(3 * due_s) + watch_until(node, is_over, due_s)
+
+
+def _check_pace(node: OneNode, config: wire.Config) -> Finding:
+    """Judge the times at which a node sent an unanswered ping, and gave up."""
+    times_s = times_of(node, wire.Ping)
+    times_s += [at_s for at_s in times_of(node, wire.GaveUp)[-1:] if times_s]
+    claim = "each try waits for one timeout"
+    rule = "each try waits `self.config.timeout_s`"
+    return seen_in(
+        node, on_schedule(claim, "try", times_s, config.timeout_s, rule, 2.0)
+    )
+
+
+def _time_tries(subject: Subject, case: Case) -> Finding:
+    node = _single_node(subject, case)
+    node.ask("ping", 1, 5)
+    _wait_for_end(node, _config(case))
+    return _check_pace(node, _config(case))
+
+
+def _check_recipient(subject: Subject, case: Case) -> Finding:
     node = _single_node(subject, case)
     node.ask("ping", 3, 5)
-    tries = node.wait(3 * case["tries"] * timeout_s)
-    ends_s = [entry.at_s for entry in node.ctx.log if entry.kind == "event"]
-    times_s = [*(ping.at_s for ping in tries), *ends_s]
+    tries = _wait_for_end(node, _config(case))
     peers = sorted({node.name_of(ping.to) for ping in tries})
     claim = "each try goes to the contact that was named"
     rule = "each try goes to `self.contacts[place]`"
     named = ask(claim, {*peers} <= {"neighbor 3"}, "neighbor 3", ", ".join(peers), rule)
-    timely = ask(
-        "each try waits for one timeout",
-        not tries or is_on_schedule(times_s, timeout_s),
-        f"tries and then GaveUp, {timeout_s:g} s apart",
-        f"they came at {brief([round(at_s, 2) for at_s in times_s])} s",
-        "each try waits `self.config.timeout_s`",
-        2.0,
-    )
-    return seen_in(node, deduction(in_turn(named, timely)))
+    return seen_in(node, named)
+
+
+def _check_second_try(
+    subject: Subject, case: Case, pace: Finding, tries_s: list[float]
+) -> Finding:
+    """Answer the second try twice; `tries_s` are the node's times without a reply."""
+    timeout_s = _config(case).timeout_s
+    pong_s = 1.5 * timeout_s
+    can_answer = len(tries_s) > 2 and tries_s[1] < tries_s[2]
+    if can_answer and not pace.holds:
+        pong_s = (tries_s[1] + tries_s[2]) / 2
+    node = _single_node(subject, case)
+    node.ask("ping", 1, 6)
+    node.wait(pong_s)
+    more = node.hear(1, wire.Pong(6, 9))
+    more += node.hear(1, wire.Pong(6, 9))  # a duplicate
+    more += node.wait(10 * max(timeout_s, pong_s / 1.5))
+    claim = "an answer is reported once, with its number of tries"
+    what = f"after a pong at {pong_s:.2f} s, it had emitted"
+    right = [wire.Answered(6, 2)]
+    reported = compare(claim, what, node.ctx.events, right, _TRIES_RULE, 2.0)
+    ended = seen_in(node, in_turn(sends("no try follows a pong", more, []), reported))
+    return ended if can_answer else at_pace(pace, ended)
 
 
 _Plan = Mapping[int, tuple[int, float, float | None]]
@@ -264,16 +300,16 @@ def _outcomes(node: OneNode, case: Case, plan: _Plan) -> dict[int, str]:
             node.ask("ping", peer, number)
         else:
             sent += node.hear(peer, wire.Pong(number, 9))
-    sent += node.wait(3 * config.tries * config.timeout_s)
+    # A slow ping gets as much time alone as among the others.
+    end = max(start for _, start, _ in _PINGS.values()) + 3 * config.tries
+    sent += node.wait(end * config.timeout_s - node.ctx.now_s)
     events: list[Any] = node.ctx.events
     outcomes = {}
     for number, (peer, _, _) in plan.items():
         wanted = node.neighbors[peer], number
         copies = [(ping.to, ping.message.number) for ping in sent].count(wanted)
         ends = [event for event in events if event.number == number]
-        # A ping that is never given up has more copies the longer the run lasts.
-        times = counted(min(copies, config.tries + 1), "time")
-        outcomes[number] = f"sent {times}, then {ends}"
+        outcomes[number] = f"sent {counted(copies, 'time')}, then {ends}"
     return outcomes
 
 
@@ -302,7 +338,31 @@ def keeps_causal_order(subject: Subject, case: Case) -> Verdict:
     finding = only_if(run.journal.count("sent"), "no message was sent", finding)
     rules = _check_pong_clock(subject, case), _check_retry_clock(subject, case)
     repeatable = deduction(same_contents(protocol, run))  # the questions need this
-    return verdict_on(run, [finding, *rules, repeatable], _picture(run))
+    findings = [finding, *rules, repeatable]
+    if all(finding.holds for finding in findings):  # or it would repeat a failure
+        findings += deductions(_check_mixed_clocks, subject, case)
+    return verdict_on(run, findings, _picture(run))
+
+
+def _check_mixed_clocks(subject: Subject, case: Case) -> list[Finding]:
+    """Deliver a ping with a high clock between two tries, and a pong with a low one."""
+    timeout_s = _config(case).timeout_s
+    node = _single_node(subject, case)
+    node.ask("ping", 1, 5)
+    sent = node.take() + node.hear(2, wire.Ping(9, LATE_CLOCK))
+    sent += node.wait(1.5 * timeout_s)
+    sent += node.hear(1, wire.Pong(5, 2)) + node.wait(timeout_s)
+    node.ask("ping", 1, 6)
+    sent += node.take()
+    clocks = [packet.message.clock for packet in sent]
+    finding = ask(
+        "the clock never goes back, whatever arrives while a ping waits",
+        clocks == sorted(set(clocks)),
+        "a clock that grows with each message",
+        f"its messages had the clocks {clocks}",
+        "each message continues from `self.clock` as it is at that moment",
+    )
+    return [seen_in(node, finding)]
 
 
 def _check_retry_clock(subject: Subject, case: Case) -> Finding:
@@ -369,6 +429,7 @@ def message_cost(subject: Subject, case: Case) -> Verdict:
     "2.5", "Every ping ends exactly once under packet loss", points=10, kind="lossy",
     names=PINGER_DEPS, needs=("2.1", "2.2"), loss=0.3, nodes=30,
 )  # fmt: skip
+@needs_pace(_time_tries)
 @also_visible("with 3 tries and 40% packet loss", nodes=36, tries=3, loss=0.4)
 def survives_loss(subject: Subject, case: Case) -> Verdict:
     protocol = subject.protocol("Pinger", wire.SPEC)

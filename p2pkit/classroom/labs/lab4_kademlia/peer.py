@@ -199,6 +199,12 @@ class KademliaProtocol(LabProtocol):
         """Return the result of `closest` in a form that a check can receive."""
         return [contact.id for contact in self.closest(target, count)]
 
+    def _is_done_at_once(self, target: int) -> bool:
+        """Return whether a lookup is done before any reply, which the driver hides."""
+        walk = self.new_lookup(target)
+        walk.next()
+        return bool(walk.is_done())
+
     def _has_make_room(self) -> bool:
         """Return whether this answers a handout that asks for `make_room`."""
         return hasattr(self, "make_room")

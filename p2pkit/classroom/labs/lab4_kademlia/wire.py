@@ -140,7 +140,16 @@ MESSAGES = (Ping, Pong, FindNode, Nodes, FindValue, Value, Store)
 SPEC = ProtocolSpec(
     codec=MsgpackCodec(*MESSAGES, max_bytes=2_048),
     config=Config,
-    verbs=("find", "put", "get", "bucket", "holds", "_closest_ids", "_has_make_room"),
+    verbs=(
+        "find",
+        "put",
+        "get",
+        "bucket",
+        "holds",
+        "_closest_ids",
+        "_has_make_room",
+        "_is_done_at_once",
+    ),
     events=(Ended,),
     messages=MESSAGES,
 )

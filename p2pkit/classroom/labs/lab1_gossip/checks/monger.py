@@ -1,10 +1,20 @@
 """Checks 2.1 to 2.4: rumor mongering."""
 
 from collections.abc import Callable
-from statistics import fmean
+from itertools import pairwise
+from statistics import fmean, median
 
 from p2pkit.classroom.labs._advice import builds_on, only_if
 from p2pkit.classroom.labs._deadlines import wait_longer
+from p2pkit.classroom.labs._pace import (
+    at_pace,
+    excused,
+    needs_pace,
+    seconds,
+    timed,
+    times_of,
+    watch_until,
+)
 from p2pkit.classroom.labs._runs import also_visible, play_each, verdict_on
 from p2pkit.classroom.labs.check import Case, check, deduction
 from p2pkit.classroom.labs.evidence import seen_in, worst
@@ -50,6 +60,7 @@ from p2pkit.harness import (
     shown,
 )
 from p2pkit.harness.scenarios.comparison import compare, sends
+from p2pkit.harness.scenarios.findings import in_turn
 from p2pkit.harness.scenarios.mock_neighbors import Sent
 
 LONG_ROUND_S = 0.6
@@ -58,12 +69,37 @@ LONG_ROUND_S = 0.6
 GiveKnown = Callable[[OneNode, Case, int], None]
 
 ONLY_IN_ROUNDS = "it sends only in rounds, also if they are longer and peers reply"
+PACE = "a hot rumor is sent once per round"
+PACE_RULE = (
+    "each copy waits for `self.next_round()`, and the wait for a reply ends before the "
+    "next round"
+)
+MAX_DRIFT = 0.04  # of a round: in twelve rounds, more would change the number of copies
 UNKNOWN_RUMOR = "a Known for an unknown rumor is ignored"
 
 QUIET_S = 2.0
 """Ten rounds without a message: the rumor has stopped spreading."""
 
 COST_BANDS = Bands(((1.15, 1.0), (1.5, 0.6), (2.0, 0.3)), floor=0.5)
+
+
+def _time_rounds(subject: Subject, case: Case) -> Finding:
+    """Time the copies of a rumor that no peer answers, however slow they are."""
+    config = Config.of(config_of(case), k=100)
+    node = OneNode(subject.protocol("Monger", SPEC), config, NEIGHBORS, case.seed)
+    node.hear(0, Tell(RUMOR))
+    watch_until(node, lambda: len(times_of(node, Tell)) >= ROUNDS, config.round_s)
+    # The first copy may have left at once, which is another mistake.
+    gap_s = _usual_gap_s(times_of(node, Tell)[1:], config.round_s)
+    is_right = abs(gap_s / config.round_s - 1) <= MAX_DRIFT
+    what = "with no reply, its copies were {} apart"
+    return seen_in(node, timed(PACE, is_right, what, gap_s, config.round_s, PACE_RULE))
+
+
+def _usual_gap_s(times_s: list[float], default_s: float) -> float:
+    """Return the median time between the moments at which a node sent something."""
+    gaps_s = [later - earlier for earlier, later in pairwise(sorted(set(times_s)))]
+    return median(gaps_s or [default_s])
 
 
 @check(
@@ -77,6 +113,16 @@ def sends_each_round(subject: Subject, case: Case) -> Verdict:
     tells = [packet for packet in rounds if is_copy(packet.message)]
     again = node.hear(3, Tell(RUMOR, 9))
     known = Known(rumor_id(RUMOR))
+    regular = sends(
+        "while no peer replies, it is sent to one peer per round",
+        rounds,
+        f"{ROUNDS} copies in {ROUNDS} rounds",
+        "a hot rumor is sent once in each round, also if no peer replies",
+        2.0,
+        holds=len(rounds) == len(tells) == ROUNDS,
+    )
+    pace = regular if regular.holds else _time_rounds(subject, case)
+    drawn = _check_random_peers(subject, case, tells)
     claim = "only the sender of a duplicate gets Known"
     if any(packet.message == known for packet in at_once):
         answered = sends(claim, at_once, "no Known for a new rumor", holds=False)
@@ -84,7 +130,7 @@ def sends_each_round(subject: Subject, case: Case) -> Verdict:
         answered = sends(claim, again, [(3, known)])
     findings = (
         only_if(
-            rounds or at_once,
+            rounds or at_once or not pace.holds,
             "it never sent the rumor",
             sends(
                 "a new rumor is stored for the next round, without a reply",
@@ -93,17 +139,8 @@ def sends_each_round(subject: Subject, case: Case) -> Verdict:
                 "the first copy waits for a round too",
             ),
         ),
-        sends(
-            "it is sent to one peer per round",
-            rounds,
-            f"{ROUNDS} copies in {ROUNDS} rounds",
-            "a hot rumor is sent once in each round, also if no peer replies",
-            2.0,
-            holds=len(rounds) == len(tells) == ROUNDS,
-        ),
-        only_if(
-            tells, "it never sent the rumor", _check_random_peers(subject, case, tells)
-        ),
+        in_turn(pace, regular),
+        excused(pace, only_if(tells, "it never sent the rumor", drawn)),
         deduction(
             sends(
                 "the hop count grows by one",
@@ -115,7 +152,7 @@ def sends_each_round(subject: Subject, case: Case) -> Verdict:
         ),
         answered,
         check_learned("a new rumor is reported once, as Learned", node, 2),
-        _check_two_rumors(subject, case),
+        excused(pace, _check_two_rumors(subject, case)),
     )
     if all(finding.holds for finding in findings):  # or it would repeat a failure
         paced = apart(ONLY_IN_ROUNDS, lambda: _check_longer_rounds(subject, case))
@@ -134,7 +171,12 @@ def stops_after_k_known(subject: Subject, case: Case) -> Verdict:
         return asked
     # An answer with callbacks counts every Known, even if its rounds have stopped.
     unasked = _check_cooling(subject, case, _send_known)
-    return unasked if unasked.share > asked.share else asked
+    verdict = unasked if unasked.share > asked.share else asked
+    if verdict.passed or (pace := _time_rounds(subject, case)).holds:
+        return verdict
+    # Replies that miss their copies can make any of these fail or hold.
+    findings = (at_pace(pace, x) for x in verdict.findings if x.weight)
+    return Verdict((pace, *findings), case.seed)
 
 
 def _check_cooling(subject: Subject, case: Case, give_known: GiveKnown) -> Verdict:
@@ -162,18 +204,21 @@ def _check_cooling(subject: Subject, case: Case, give_known: GiveKnown) -> Verdi
         is_quiet = [packet.message for packet in again] == [Known(rumor)]
         still_known = sends(claim, again, "one Known, and no copy", holds=is_quiet)
         still_known = builds_on(stops.holds, goes_on, still_known)
+    stays_hot = sends(
+        f"with {counted(k - 1, 'answer')} of Known it goes on",
+        rounds,
+        "3 copies in 3 rounds",
+        f"it takes k of them, and k is {k} here: self.config.k; a timeout is no answer",
+        2.0,
+        holds=len(before) == 3,
+    )
+    own_count = _counts_per_rumor(subject, case, give_known)
+    own_count = builds_on(stays_hot.holds, "a single rumor cools too soon", own_count)
     findings = (
-        sends(
-            f"with {counted(k - 1, 'answer')} of Known it goes on",
-            rounds,
-            "3 copies in 3 rounds",
-            f"it takes k of them, and k is {k} here: self.config.k",
-            2.0,
-            holds=len(before) == 3,
-        ),
+        stays_hot,
         only_if(before, "it had stopped earlier", stops),
         still_known,
-        builds_on(stops.holds, goes_on, _counts_per_rumor(subject, case, give_known)),
+        builds_on(stops.holds, goes_on, own_count),
         _counts_replies_with_gaps(subject, case),
         _check_later_rumor(subject, case, give_known),
         apart(UNKNOWN_RUMOR, lambda: _ignores_unknown_rumor(subject, case)),
@@ -185,6 +230,7 @@ def _check_cooling(subject: Subject, case: Case, give_known: GiveKnown) -> Verdi
     "2.3", "Monger's residue is what theory predicts", points=8,
     kind="simulated", names=("Monger",), needs=("2.1", "2.2"), runs=20,
 )  # fmt: skip
+@needs_pace(_time_rounds)
 @also_visible("with a k of 2", nodes=60, k=2, runs=3)
 def residue_matches_theory(subject: Subject, case: Case) -> Verdict:
     runs = play_each(
@@ -222,6 +268,7 @@ def residue_matches_theory(subject: Subject, case: Case) -> Verdict:
     "2.4", "Monger takes no more messages than it must", points=8, kind="cost",
     names=("Monger",), needs=("2.1",), runs=8,
 )  # fmt: skip
+@needs_pace(_time_rounds)
 @also_visible("with a k of 3", k=3, runs=2)
 def monger_message_cost(subject: Subject, case: Case) -> Verdict:
     runs = play_each(
@@ -285,7 +332,11 @@ def _check_random_peers(subject: Subject, case: Case, tells: list[Said]) -> Find
     peers = {tell.to for tell in tells}
     if len(tells) != ROUNDS:  # another finding reports that
         several = f"several of {NEIGHBORS} neighbors"
-        return ask(claim, len(peers) > NEIGHBORS / 3, several, f"{len(peers)} of them")
+        varies = ask(
+            claim, len(peers) > NEIGHBORS / 3, several, f"{len(peers)} of them"
+        )
+        reason = f"it sent only {counted(len(tells), 'copy', 'copies')}"
+        return builds_on(len(tells) > ROUNDS / 2, reason, varies)
 
     def recipients(node: OneNode) -> list[Address]:
         node.ask("publish", RUMOR)
@@ -304,11 +355,12 @@ def _check_longer_rounds(subject: Subject, case: Case) -> Finding:
         for tell in wait_longer(node, LONG_ROUND_S / STEPS_PER_ROUND):
             reaction = node.hear(tell.to, Known(rumor_id(RUMOR)))
             copies += len(rumors_in([tell, *reaction]))
+    gap_s = _usual_gap_s(times_of(node, Tell), 0.0)
     finding = ask(
         ONLY_IN_ROUNDS,
         copies <= ROUNDS + 1,  # a round may fall on each end
         f"one copy in each of {ROUNDS} rounds of {LONG_ROUND_S:g} s",
-        counted(copies, "copy", "copies"),
+        f"{counted(copies, 'copy', 'copies')}, {seconds(gap_s)} apart",
         "each copy waits for a round, as `self.next_round()` does",
     )
     return seen_in(node, finding)

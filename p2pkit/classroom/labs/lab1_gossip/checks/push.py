@@ -114,11 +114,21 @@ def forwards_new_rumor(subject: Subject, case: Case) -> Verdict:
 def ignores_duplicates(subject: Subject, case: Case) -> Verdict:
     node = new_node(subject, "Push", case)
     first = node.hear(0, Tell(RUMOR, 1))
+    earlier = len(node.ctx.events)
     again = node.hear(1, Tell(RUMOR, 7)) + node.hear(0, Tell(RUMOR, 1))
+    reports = len(node.ctx.events) - earlier
     other = node.hear(2, Tell(RUMOR_2, 0))
     knows = [node.ask("knows", rumor_id(body)) for body in (RUMOR, RUMOR_2, b"nothing")]
     rule = "a rumor is known by the id of its text; Push does not reply to a duplicate"
     duplicate = sends("a duplicate is not forwarded", again, [], rule)
+    reported = compare(
+        "a duplicate is not reported",
+        "the number of its events for two duplicates was",
+        reports,
+        0,
+        "a station emits one Learned per rumor",
+        holds=not reports or bool(rumors_in(again)),  # reported above
+    )
     are_bools = all(isinstance(result, bool) for result in knows)
     stored = "each rumor is stored where knows() looks for it"
     findings = (
@@ -135,6 +145,7 @@ def ignores_duplicates(subject: Subject, case: Case) -> Verdict:
             holds=are_bools and knows == [True, True, False],
         ),
         _check_many_rumors(subject, case),
+        deduction(reported),
     )
     if not first or any(isinstance(packet.message, Tell) for packet in again):
         return Verdict(essential(findings, 0), case.seed, node.last_events())

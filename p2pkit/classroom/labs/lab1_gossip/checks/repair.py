@@ -6,7 +6,12 @@ from typing import Any
 from msgspec.structs import replace
 
 from p2pkit.classroom.labs._advice import SOCKETS_ADVICE, only_if
-from p2pkit.classroom.labs._deadlines import MAX_LATE_SHARE, next_sent, wait_longer
+from p2pkit.classroom.labs._deadlines import (
+    MAX_LATE_SHARE,
+    deductions,
+    next_sent,
+    wait_longer,
+)
 from p2pkit.classroom.labs._repeatable import same_run
 from p2pkit.classroom.labs._runs import on_sockets, play_each, success_rate, verdict_on
 from p2pkit.classroom.labs.check import Case, check, deduction, essential
@@ -125,6 +130,7 @@ def exchanges_digests(subject: Subject, case: Case) -> Verdict:
         findings.append(deduction(no_want))
         hops = apart(_REPAIR_HOPS, lambda: _check_repair_hops(subject, case))
         findings.append(deduction(hops))
+        findings += deductions(_check_empty_sides, subject, case)
     if len(digests) == 4:
         findings.append(_check_digest_recipients(subject, case))
     if periodic.holds:  # or a late digest would fail it too
@@ -206,6 +212,23 @@ def _check_no_empty_want(subject: Subject, case: Case) -> Finding:
     replies = node.hear(2, Digest((rumor_id(RUMOR),)))
     expected = "the missing rumor alone"
     return sends(NO_EMPTY_WANT, replies, expected, holds=not replies.only(Want))
+
+
+def _check_empty_sides(subject: Subject, case: Case) -> list[Finding]:
+    """Send a digest to a node that holds nothing, and then an empty one."""
+    node = new_node(subject, "Repair", case)
+    ids = (rumor_id(RUMOR),)
+    claim = "a node that holds no rumor asks for those of a digest"
+    asks = sends(claim, node.hear(2, Digest(ids)), [(2, Want(ids))])
+    node.hear(2, Tell(RUMOR))
+    replies = node.hear(3, Digest(()))
+    pushes = sends(
+        "an empty digest is answered with all rumors that the node holds",
+        replies,
+        f"one Tell, of {RUMOR!r}",
+        holds=rumors_in(replies) == [RUMOR],
+    )
+    return [asks, pushes]
 
 
 def _check_later_repairs(subject: Subject, case: Case) -> Finding:

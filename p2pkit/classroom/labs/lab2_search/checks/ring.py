@@ -1,11 +1,13 @@
 """Checks 2.1, 2.2 and 4.2: the expanding ring."""
 
 from functools import partial
+from itertools import groupby, pairwise
 
 import networkx as nx
 
 from p2pkit.classroom.labs._advice import first_advice_only, only_if
-from p2pkit.classroom.labs._deadlines import is_on_schedule, wait_longer
+from p2pkit.classroom.labs._deadlines import wait_longer
+from p2pkit.classroom.labs._pace import at_pace, needs_pace, on_schedule, watch_until
 from p2pkit.classroom.labs._runs import also_visible, success_rate, verdict_on
 from p2pkit.classroom.labs.check import Case, check, deduction, essential
 from p2pkit.classroom.labs.evidence import seen_in, worst
@@ -56,12 +58,14 @@ COST_BANDS = Bands(((1.05, 1.0), (1.5, 0.5), (2.5, 0.2)), floor=0.95)
 )  # fmt: skip
 @also_visible("with other TTLs and half the patience", ttls=(2, 4, 6), patience_s=0.5)
 def expands_ring(subject: Subject, case: Case) -> Verdict:
-    ring = subject.protocol("Ring", SPEC)
     config = settings(case)
-    node = Library(ring, config, RING_NEIGHBORS, case.seed)
-    rings, after = _unanswered_rings(node, config)
-    ttls = [sent[0].message.ttl for sent in rings if sent]
-    ids = [sent[0].message.id for sent in rings if sent]
+    node = Library(subject.protocol("Ring", SPEC), config, RING_NEIGHBORS, case.seed)
+    rings = _unanswered_rings(node, config)
+    pace = _check_pace(node, rings, config)
+    planned = rings[: len(config.ttls)]
+    shown_rings = rings[: len(config.ttls) + 1]  # of a search that never ends
+    ttls = [ring[0].message.ttl for ring in shown_rings]
+    ids = [ring[0].message.id for ring in shown_rings]
     new_ids = ask(
         "each ring is a new query",
         len(set(ids)) == len(ids),
@@ -69,15 +73,15 @@ def expands_ring(subject: Subject, case: Case) -> Verdict:
         f"{counted(len(set(ids)), 'id')} in {counted(len(ids), 'ring')}",
         "the neighbors drop an old id as a duplicate",
     )
+    after = Sent((x for ring in rings[len(planned) :] for x in ring), node, [])
     gives_up = sends("after the last ring it gives up", after, [])
     findings = (
         ask(
             "it asks all neighbors, ring after ring",
-            [len(sent) for sent in rings[: len(config.ttls)]]
-            == [RING_NEIGHBORS] * len(config.ttls),
-            f"{RING_NEIGHBORS} queries a ring, a ring each {config.patience_s:g} s",
-            f"{[len(sent) for sent in rings]} queries",
-            "there is one flood for each TTL, with `self.config.patience_s` between",
+            [len(ring) for ring in planned] == [RING_NEIGHBORS] * len(config.ttls),
+            f"{len(config.ttls)} rings of {RING_NEIGHBORS} queries",
+            f"{[len(ring) for ring in planned]} queries",
+            "there is one flood for each TTL",
         ),
         compare(
             "each ring reaches farther",
@@ -87,22 +91,14 @@ def expands_ring(subject: Subject, case: Case) -> Verdict:
             "the rings have the TTLs of `self.config.ttls`, in order",
         ),
         only_if(len(ids) > 1, f"it sent {counted(len(ids), 'ring')}", new_ids),
-        _check_after_hit(subject, case),
+        _check_after_hit(subject, case, pace, planned),
         only_if(ids, "it sent no ring", gives_up),
         _check_later_rings(subject, case),
     )
-    graded = essential(first_advice_only(findings), 1, 3)
+    graded = essential([deduction(pace), *first_advice_only(findings)], 2, 4)
     if all(finding.holds for finding in graded):  # or it would repeat a failure
-        starts_s = [sent[0].at_s for sent in rings if sent]
-        patient = ask(
-            "each ring waits for the whole patience",
-            is_on_schedule(starts_s, config.patience_s),
-            f"rings {config.patience_s:g} s apart",
-            f"rings at {[round(at_s, 2) for at_s in starts_s]} s",
-            "wait `self.config.patience_s` after each flood, and no less",
-        )
         late_hit = apart(LATE_HIT_CLAIM, lambda: _check_late_hit(subject, case))
-        graded = (*graded, deduction(patient), deduction(late_hit))
+        graded = (*graded, deduction(late_hit))
     return Verdict(graded, case.seed, node.last_events())
 
 
@@ -116,27 +112,49 @@ def _check_late_hit(subject: Subject, case: Case) -> Finding:
     return sends(LATE_HIT_CLAIM, more, [], rule)
 
 
-def _unanswered_rings(node: OneNode, config: Config) -> tuple[list[list[Said]], Sent]:
-    """Search in vain; return the queries of each ring, and those after the last.
+def _unanswered_rings(node: OneNode, config: Config) -> list[list[Said]]:
+    """Search in vain, at any pace; return the queries of each ring."""
 
-    Queries that do not keep the schedule are grouped by the ring that was due.
-    """
-    due = [start_search(node), *(node.wait(config.patience_s) for _ in config.ttls)]
-    after = node.wait(10 * config.patience_s)
-    by_time: dict[float, list[Said]] = {}
-    for sent in (*due, after):
-        for packet in sent:
-            by_time.setdefault(packet.at_s, []).append(packet)
-    times_s = list(by_time)
-    if len(times_s) == len(config.ttls) and is_on_schedule(times_s, config.patience_s):
-        return list(by_time.values()), after.holding([])
-    return [*due], after
+    def rings() -> list[list[Said]]:
+        queries = [
+            Said(entry.at_s, entry.peer, entry.value)
+            for entry in node.ctx.log
+            if entry.kind == "sent" and isinstance(entry.value, Query)
+        ]
+        groups = groupby(queries, lambda query: (query.at_s, query.message.ttl))
+        return [list(ring) for _, ring in groups]
+
+    count = len(config.ttls)
+    start_search(node)
+    node.wait((count + 10) * config.patience_s)
+    watch_until(node, lambda: len(rings()) >= count, count * config.patience_s)
+    if (wait_s := _longest_wait_s(rings()[:count])) > 2 * config.patience_s:
+        wait_longer(node, 2 * wait_s)  # for a ring too many
+    return rings()
+
+
+def _longest_wait_s(rings: list[list[Said]]) -> float:
+    return max((b[0].at_s - a[0].at_s for a, b in pairwise(rings)), default=0.0)
+
+
+def _check_pace(node: OneNode, rings: list[list[Said]], config: Config) -> Finding:
+    claim = "each ring waits for the whole patience, and no longer"
+    starts_s = [ring[0].at_s for ring in rings[: len(config.ttls)]]
+    rule = "wait `self.config.patience_s` after each flood"
+    return seen_in(node, on_schedule(claim, "ring", starts_s, config.patience_s, rule))
+
+
+def _time_rings(subject: Subject, case: Case) -> Finding:
+    config = settings(case)
+    node = Library(subject.protocol("Ring", SPEC), config, RING_NEIGHBORS, case.seed)
+    return _check_pace(node, _unanswered_rings(node, config), config)
 
 
 @check(
     "2.2", "Ring pays for the rings that it needs", points=10, kind="cost",
     names=RING_DEPS, needs=("1.1", "2.1"), runs=6, holders=4,
 )  # fmt: skip
+@needs_pace(_time_rings)
 def ring_message_cost(subject: Subject, case: Case) -> Verdict:
     ring = subject.protocol("Ring", SPEC)
     runs = case["runs"]
@@ -227,13 +245,19 @@ def _check_later_rings(subject: Subject, case: Case) -> Finding:
     return seen_in(node, deduction(finding))
 
 
-def _check_after_hit(subject: Subject, case: Case) -> Finding:
+def _check_after_hit(
+    subject: Subject, case: Case, pace: Finding, rings: list[list[Said]]
+) -> Finding:
+    """Answer the first ring; `rings` are what the node sends without a hit."""
     ring = subject.protocol("Ring", SPEC)
     config = settings(case)
     node = Library(ring, config, RING_NEIGHBORS, case.seed)
     asked = start_search(node)
-    more = node.hear(0, Hit(TITLE, 1)).holding([]) + node.wait(10 * config.patience_s)
+    wait_s = 10 * max(config.patience_s, _longest_wait_s(rings))
+    more = node.hear(0, Hit(TITLE, 1)).holding([]) + node.wait(wait_s)
     finding = sends("after a hit it asks no more", more, [], weight=2.0)
+    if len(rings) > 1 and not rings[0][0].at_s == 0 < rings[1][0].at_s:
+        return at_pace(pace, finding)  # no hit can come between these two rings
     return seen_in(node, only_if(asked, "it sent no ring", finding))
 
 
@@ -241,6 +265,7 @@ def _check_after_hit(subject: Subject, case: Case) -> Finding:
     "4.2", "Ring finds the title despite packet loss", points=5, kind="lossy",
     names=RING_DEPS, needs=("2.1",), runs=8, loss=0.2,
 )  # fmt: skip
+@needs_pace(_time_rings)
 def survives_loss(subject: Subject, case: Case) -> Verdict:
     link = Link(latency=Constant(0.01), loss=case["loss"])
     play = partial(

@@ -5,6 +5,7 @@ from typing import Any
 
 from p2pkit.classroom.labs._advice import advice_needs, only_if
 from p2pkit.classroom.labs._deadlines import REACTION_S, wait_longer
+from p2pkit.classroom.labs._pace import needs_pace
 from p2pkit.classroom.labs._runs import also_highest, success_rate, verdict_on
 from p2pkit.classroom.labs.check import ROUNDING, Case, check, deduction, essential
 from p2pkit.classroom.labs.evidence import seen_in, worst
@@ -27,6 +28,7 @@ from p2pkit.classroom.labs.lab3_chord.checks.routing import (
     answer_fingers,
     next_two_asks,
     stabilizes,
+    time_retry,
 )
 from p2pkit.harness import Finding, Said, Subject, Verdict, apart, ask, ramp
 
@@ -35,6 +37,7 @@ from p2pkit.harness import Finding, Said, Subject, Verdict, apart, ask, ramp
     "4.1", "the ring recovers from crashes of adjacent nodes", points=12,
     kind="lossy", names=LASTING_DEPS, needs=("2.1", "2.2"), runs=4,
 )  # fmt: skip
+@needs_pace(time_retry)
 @advice_needs(stabilizes)
 def survives_crashes(subject: Subject, case: Case) -> Verdict:
     lasting = subject.protocol("Lasting", wire.SPEC)

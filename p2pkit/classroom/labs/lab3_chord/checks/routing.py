@@ -13,8 +13,9 @@ from p2pkit.classroom.labs._advice import (
     only_if,
 )
 from p2pkit.classroom.labs._deadlines import REACTION_S, next_sent
+from p2pkit.classroom.labs._pace import excused, timed, times_of, watch_until
 from p2pkit.classroom.labs._runs import also_highest, also_visible
-from p2pkit.classroom.labs.check import Case, check, deduction, essential
+from p2pkit.classroom.labs.check import ROUNDING, Case, check, deduction, essential
 from p2pkit.classroom.labs.evidence import seen_in
 from p2pkit.classroom.labs.lab3_chord import wire
 from p2pkit.classroom.labs.lab3_chord.checks.intervals import (
@@ -191,12 +192,15 @@ def stabilizes(subject: Subject, case: Case) -> Verdict:
             findings.append(_check_reply(harness, claim + where, reported, first))
         claim = f"a node in between becomes the successor, and is notified{where}"
         findings.append(_check_reply(harness, claim, new, new, 2.0))
+    retried = _check_retransmission(ring, case)
+    pace = retried if retried.holds else time_retry(subject, case)
+    findings = [excused(pace, finding) for finding in findings]  # replies came too late
     required = [len(findings)]  # it adopts a predecessor
     if middle.table()["successor"] == middle.after[0].id:
         required.append(3)  # it adopts a closer successor
     findings += _check_notify(ring, case)
-    findings.append(_check_retransmission(ring, case))
-    findings.append(_check_later_rounds(ring, case))
+    findings.append(in_turn(pace, retried))
+    findings.append(excused(pace, _check_later_rounds(ring, case)))
     graded = essential(first_advice_only(findings), *required)
     return Verdict(graded, case.seed, last.node.last_events())
 
@@ -308,6 +312,37 @@ def _check_retransmission(ring: type[Any], case: Case) -> Finding:
         2.0,
     )
     return seen_in(harness.node, deduction(only_if(asks, "it sent no Ask", finding)))
+
+
+def time_retry(subject: Subject, case: Case) -> Finding:
+    """Time the first `Ask` that is not the start of a round, however late it comes.
+
+    The handout names no timeout, so any will do that ends well within a round.
+    """
+    node = Harness(subject.protocol("Ring", wire.SPEC), case).node
+    config = wire.config_of(case)
+    node._begin_case()
+
+    def waits_s() -> list[float]:
+        times_s = times_of(node, wire.Ask)
+        return [
+            at_s - times_s[0]
+            for number, at_s in enumerate(times_s)
+            if at_s < times_s[0] + number * config.stabilize_s - ROUNDING
+        ]
+
+    watch_until(node, waits_s, config.stabilize_s)
+    waited_s = next(iter(waits_s()), config.answer_s)
+    finding = timed(
+        "an Ask waits for one timeout before it is retransmitted",
+        config.answer_s / 2 + ROUNDING < waited_s < config.stabilize_s - STEP_S,
+        "it waited {} for a reply",
+        waited_s,
+        config.answer_s,
+        "the default timeout of `self.ask` lets a reply arrive, and two tries fit "
+        "into a round",
+    )
+    return seen_in(node, finding)
 
 
 def next_two_asks(node: OneNode) -> list[Said]:

@@ -43,7 +43,7 @@ from p2pkit.classroom.labs.lab4_kademlia.wire import (
 from p2pkit.core import Contact
 from p2pkit.core.value_text import counted
 from p2pkit.harness import Finding, OneNode, Said, Subject, Verdict, ask, listed, shown
-from p2pkit.harness.scenarios.comparison import sends
+from p2pkit.harness.scenarios.comparison import compare, sends
 from p2pkit.harness.scenarios.findings import in_turn
 
 
@@ -86,6 +86,8 @@ def looks_up_iteratively(subject: Subject, case: Case) -> Verdict:
         findings.append(_check_later_calls(finder, case, _FINDS))
     if all(finding.holds for finding in findings):
         findings += deductions(_check_no_waiting, finder, case)
+    if all(finding.holds for finding in findings):
+        findings += deductions(_check_no_contacts, finder, case)
     graded = essential(first_advice_only(findings), 2)
     return Verdict(graded, case.seed, node.last_events())
 
@@ -157,6 +159,19 @@ def _check_no_waiting(finder: type[Any], case: Case) -> list[Finding]:
         f"its end, once the {world.k} closest have answered",
         "" if world.ended() else f"it still waits for {node.name_of(asked[-1].to)}",
         "is_done() depends on the contacts of result(), and not on other requests",
+    )
+    return [seen_in(node, finding)]
+
+
+def _check_no_contacts(finder: type[Any], case: Case) -> list[Finding]:
+    node = Harness(finder, case).node
+    finding = compare(
+        "a lookup without any contact is done",
+        "with an empty routing table, is_done() was",
+        node.ask("_is_done_at_once", 1),
+        True,
+        "is_done() is true when all contacts of result() have replied, also if there "
+        "are none",
     )
     return [seen_in(node, finding)]
 

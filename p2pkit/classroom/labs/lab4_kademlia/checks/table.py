@@ -7,6 +7,7 @@ from p2pkit.classroom.labs._advice import (
     only_if,
 )
 from p2pkit.classroom.labs._deadlines import REACTION_S, deductions, next_sent
+from p2pkit.classroom.labs._pace import at_pace, excused, timed, times_of, watch_until
 from p2pkit.classroom.labs._runs import also_visible
 from p2pkit.classroom.labs.check import ROUNDING, Case, check, deduction, essential
 from p2pkit.classroom.labs.evidence import seen_in
@@ -30,6 +31,9 @@ from p2pkit.core import Contact
 from p2pkit.core.driver import seeded
 from p2pkit.harness import Finding, Said, Subject, Verdict, ask, listed
 from p2pkit.harness.scenarios.comparison import Text, compare, returns, sends
+
+REPLY_SHARE = 0.8  # when the latest reply comes, as a share of the timeout
+TIMEOUT_RULE = "await each ping with the default timeout of `self.ask`"
 
 
 @check(
@@ -74,7 +78,10 @@ def keeps_live_contacts(subject: Subject, case: Case) -> Verdict:
     order = [*order[1:], order[0]]
     claim = "a contact that is seen again moves to the end"
     findings.append(_check_order(claim, harness, order, sent, 2.0))
-    findings = first_advice_only([*findings, *_check_full_bucket(harness, k, order)])
+    pace = _time_ping(subject, case)
+    findings = first_advice_only(
+        [*findings, *_check_full_bucket(harness, k, order, pace)]
+    )
     other = harness.new_contact(3)
     harness.node._begin_case()
     harness.ping_from(other)
@@ -82,8 +89,10 @@ def keeps_live_contacts(subject: Subject, case: Case) -> Verdict:
     what = f"after a Ping from {text(other.id)}, bucket 3 is"
     rule = "the distance between your id and the peer's decides the bucket"
     findings.append(harness.expect(claim, what, harness.bucket(3), [other.id], rule))
-    findings += [_check_lost_ping(subject, case), _check_evictions(subject, case)]
-    findings.append(_check_later_evictions(subject, case))
+    findings.append(deduction(pace))
+    if pace.holds:  # these wait for the timeouts, and earn nothing themselves
+        findings += [_check_lost_ping(subject, case), _check_evictions(subject, case)]
+        findings.append(_check_later_evictions(subject, case))
     if all(finding.holds for finding in findings):  # or it would repeat a failure
         findings.append(_check_different_contacts(subject, case))
     if all(finding.holds for finding in findings):
@@ -97,6 +106,29 @@ def _with_full_bucket(subject: Subject, case: Case) -> Harness:
         harness.ping_from(harness.new_contact(BUCKET))
     harness.node._begin_case()
     return harness
+
+
+def _time_ping(subject: Subject, case: Case) -> Finding:
+    """Time the retransmission of an unanswered ping, however late it comes."""
+    harness = _with_full_bucket(subject, case)
+    node = harness.node
+    answer_s = config_of(case).answer_s
+    earlier = len(times_of(node, Ping))
+    is_pinged = len(harness.ping_from(harness.new_contact(BUCKET))) == 1
+    if is_pinged:
+        watch_until(node, lambda: times_of(node, Ping)[earlier + 1 :], answer_s)
+    retries_s = times_of(node, Ping)[earlier + 1 :]
+    waited_s = retries_s[0] if is_pinged and retries_s else answer_s
+    finding = timed(
+        "a ping waits for one timeout before it is retransmitted",
+        REPLY_SHARE * answer_s < waited_s <= answer_s + REACTION_S + ROUNDING,
+        "it waited {} for a reply",
+        waited_s,
+        answer_s,
+        TIMEOUT_RULE,
+        2.0,
+    )
+    return seen_in(node, finding)
 
 
 def _check_evictions(subject: Subject, case: Case) -> Finding:
@@ -231,17 +263,16 @@ def _check_answered_ping(harness: Harness, lost: int, answer_s: float) -> Findin
     pings = harness.ping_from(harness.new_contact(BUCKET))
     for _ in range(lost):
         pings = next_sent(node, Ping, answer_s + REACTION_S)
-    advice = "await each ping with the default timeout of `self.ask`"
     if not pings:
         return ask(
             "a ping is retransmitted when it times out",
             False,
             f"a second ping after {answer_s:g} s",
             f"none within {answer_s + REACTION_S:g} s",
-            advice,
+            TIMEOUT_RULE,
             2.0,
         )
-    extra = node.wait(pings[-1].at_s + 0.8 * answer_s - node.ctx.now_s)
+    extra = node.wait(pings[-1].at_s + REPLY_SHARE * answer_s - node.ctx.now_s)
     extra += harness.pong(pings, harness.contacts[oldest_id])
     extra += node.wait(4 * answer_s)
     reply = f"a reply to the {'second' if lost else 'first'} ping"
@@ -251,7 +282,9 @@ def _check_answered_ping(harness: Harness, lost: int, answer_s: float) -> Findin
     return _check_order(claim, harness, [*others, oldest_id], [], 2.0)
 
 
-def _check_full_bucket(harness: Harness, k: int, order: list[int]) -> list[Finding]:
+def _check_full_bucket(
+    harness: Harness, k: int, order: list[int], pace: Finding
+) -> list[Finding]:
     """Check how a full bucket handles a new contact."""
     oldest = harness.contacts[order[0]]
     harness.node._begin_case()
@@ -288,7 +321,7 @@ def _check_full_bucket(harness: Harness, k: int, order: list[int]) -> list[Findi
     claim = "after the timeout, the new contact takes the place of the silent one"
     replaced = [*order[1:], fresh.id]
     late = harness.expect(claim, what, harness.bucket(), replaced, rule, 2.0)
-    findings.append(late if early.holds else early)
+    findings.append(excused(pace, late) if early.holds else early)
     harness.node._begin_case()
     for _ in range(3):
         harness.ping_from(harness.new_contact(BUCKET))
@@ -302,6 +335,8 @@ def _check_full_bucket(harness: Harness, k: int, order: list[int]) -> list[Findi
         "a newcomer enters only in place of a contact that was still in the bucket",
     )
     finding = builds_on(len(now) >= k, f"its bucket has only {text(now)}", finding)
+    if finding.holds and not late.holds:  # no ping may have ended yet
+        finding = at_pace(pace, finding)
     return [*findings, seen_in(harness.node, finding)]
 
 

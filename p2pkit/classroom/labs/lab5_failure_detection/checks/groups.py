@@ -5,6 +5,7 @@ from math import ceil, inf
 from statistics import median
 
 from p2pkit.classroom.labs._advice import SOCKETS_ADVICE, only_if
+from p2pkit.classroom.labs._pace import excused, seconds
 from p2pkit.classroom.labs._repeatable import same_run
 from p2pkit.classroom.labs._runs import (
     also_visible,
@@ -103,7 +104,9 @@ def detection_time(subject: Subject, case: Case) -> Verdict:
             waits.append(ceil(ping_s - at_s))
             delays_s.append(down_s - ping_s)
     latest_s = 1 + MAX_LATE_PERIODS + ROUNDING
-    if delays_s and median(delays_s) <= latest_s:
+    usual_s = median(delays_s or [1.0])
+    is_paced = usual_s <= latest_s
+    if is_paced:
         latest_s = 2 + ROUNDING  # for some probes, see `Harness.wait_for_failure`
     slow = sum(not 0.95 <= delay_s <= latest_s for delay_s in delays_s)
     mean, half = mean_interval(waits) if len(waits) > 1 else (0.0, 1.0)
@@ -124,10 +127,13 @@ def detection_time(subject: Subject, case: Case) -> Verdict:
             and unseen <= len(waits) // MISSED_ONE_IN
             and slow <= len(waits) // LATE_ONE_IN,
             "one period after the ping",
-            f"{slow} of {len(waits)} earlier or later, {unseen} never",
+            f"{slow} of {len(waits)} earlier or later, {unseen} never"
+            + f"; most after {seconds(usual_s)}" * bool(slow),
             "fail a probe one period after its ping",
         ),
     )
+    if not is_paced:  # a run may end before a slow probe has failed
+        findings = (excused(findings[1], findings[0]), findings[1])
     return Verdict(essential(findings, 0), case.seed, runs[-1].last_events())
 
 

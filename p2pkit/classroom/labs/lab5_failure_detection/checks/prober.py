@@ -6,6 +6,7 @@ import msgspec
 
 from p2pkit.classroom.labs._advice import builds_on, first_advice_only, only_if
 from p2pkit.classroom.labs._deadlines import deductions
+from p2pkit.classroom.labs._pace import excused, seconds, timed, watch_until
 from p2pkit.classroom.labs._runs import also_visible
 from p2pkit.classroom.labs.check import ROUNDING, Case, check, deduction, essential
 from p2pkit.classroom.labs.evidence import seen_in
@@ -13,6 +14,7 @@ from p2pkit.classroom.labs.lab5_failure_detection import wire
 from p2pkit.classroom.labs.lab5_failure_detection.checks.harness import (
     FAKE_PEERS,
     HELPER_DRAWS,
+    MAX_LATE_PERIODS,
     MAX_PROBES,
     PROBER_DEPS,
     SHORT_ACK_S,
@@ -26,6 +28,8 @@ from p2pkit.harness import Finding, Said, Subject, Verdict, ask, shown
 from p2pkit.harness.scenarios.comparison import compare, sends
 from p2pkit.harness.scenarios.findings import in_turn
 from p2pkit.harness.scenarios.mock_neighbors import Sent
+
+ENDLESS_PERIOD_S = 30.0  # longer than any wait that could be mistaken for `ack_s`
 
 
 @check(
@@ -51,7 +55,114 @@ def probes_members(subject: Subject, case: Case) -> Verdict:
     findings.append(_check_later_probes(prober, case))
     if all(finding.holds for finding in findings):  # or it would repeat a failure
         findings += deductions(_check_short_ack_time, prober, case)
+        findings += deductions(_check_late_acks, prober, case)
+    elif not (pace := time_probe(prober, case)).holds:
+        findings = [
+            in_turn(pace, findings[0]),
+            *(excused(pace, x) for x in findings[1:]),
+        ]
     return Verdict(essential(findings, 1), case.seed, node.last_events())
+
+
+def time_probe(prober: type[Any], case: Case) -> Finding:
+    """Time the two waits of an unanswered probe; return the first that is wrong."""
+    harness = Harness(prober, case)
+    config = harness.config
+    helped_s, failed_s = _step_times_s(harness)
+    fails = timed(
+        "a probe fails one period after its ping",
+        failed_s is None
+        or config.period_s - 5 * STEP_S < failed_s <= 2 * config.period_s + ROUNDING,
+        "it declared the target dead {} after the ping",
+        failed_s or 0.0,
+        config.period_s,
+        "the default timeout of `self.ask` is one period",
+    )
+    fails = seen_in(harness.node, fails)
+    if helped_s is None and fails.holds:  # its wait for an ack may outlast the probe
+        harness = Harness(prober, with_long_period(case, period_s=ENDLESS_PERIOD_S))
+        helped_s, _ = _step_times_s(harness)
+    grace_s = MAX_LATE_PERIODS * config.period_s
+    helps = timed(
+        "the helpers are asked after ack_s",
+        helped_s is None or -2 * STEP_S < helped_s - config.ack_s <= grace_s + ROUNDING,
+        f"it waited {{}} for an ack, in a period of {seconds(harness.config.period_s)}",
+        helped_s or 0.0,
+        config.ack_s,
+        "wait `self.config.ack_s` for the ack, and then ask the helpers",
+    )
+    return in_turn(seen_in(harness.node, helps), fails)
+
+
+def _step_times_s(harness: Harness) -> tuple[float | None, float | None]:
+    """Return the seconds from an unanswered ping to the helpers, and to the death."""
+    node = harness.node
+    if (ping := harness.probe()) is None:
+        return None, None
+    request = wire.PingReq(ping.message.tag, ping.to)
+
+    def delay_of(value: object) -> float | None:
+        times_s = (entry.at_s for entry in node.ctx.log if entry.value == value)
+        return next((at_s - ping.at_s for at_s in times_s), None)
+
+    watch_until(node, lambda: ping.to in harness.down, harness.config.ack_s)
+    return delay_of(request), delay_of(wire.Down(ping.to))
+
+
+def _check_late_acks(prober: type[Any], case: Case) -> list[Finding]:
+    """Repeat the acks of the last two probes while a third waits for another target."""
+    harness = Harness(prober, case)
+    earlier: list[Said] = []
+    for _ in range(MAX_PROBES):
+        if (ping := harness.probe()) is None:
+            break
+        if len(earlier) == 2 and ping.to not in {old.to for old in earlier}:
+            for old in earlier:
+                harness.ack(old)
+            return [_check_not_saved(harness, ping, "a late ack of an earlier probe")]
+        harness.ack(ping)
+        earlier = [*earlier[-1:], ping]
+    return []
+
+
+def _check_busy_helper(subject: Subject, case: Case) -> list[Finding]:
+    """Ask for help while a member's own first probe waits, and after it has failed."""
+    harness = Harness(subject.protocol("Prober", wire.SPEC), case)
+    node = harness.node
+    twin = Harness(subject.protocol("Prober", wire.SPEC), case)
+    if (ping := harness.probe()) is None or twin.probe() != ping:
+        return []
+    if ping.to not in twin.wait_for_failure(ping):  # check 2.1 reports that
+        return []
+    requester, live, *_ = (peer for peer in node.neighbors if peer != ping.to)
+    for tag in 7, 8:
+        for relayed in node.hear(requester, wire.PingReq(tag, live)).only(wire.Ping):
+            harness.ack(relayed)
+    apart = _check_not_saved(harness, ping, "the ack of a ping for another member")
+    twin.node._begin_case()
+    sent = without_updates(twin.node.hear(requester, wire.PingReq(7, ping.to)))
+    helps = sends(
+        "a helper also pings a target that it has declared dead",
+        sent,
+        f"one Ping to {node.name_of(ping.to)}",
+        "a helper pings the target once per request: its own verdict may be false",
+        holds=[packet.to for packet in sent] == [ping.to],
+    )
+    return [apart, helps]
+
+
+def _check_not_saved(harness: Harness, ping: Said, ack: str) -> Finding:
+    down = harness.wait_for_failure(ping)
+    finding = compare(
+        f"{ack} does not save a silent target",
+        f"{harness.node.name_of(ping.to)} never answered its ping; it declared dead:",
+        harness.names(down),
+        harness.names([ping.to]),
+        "each ping has a tag of its own, from `self.new_tag()`",
+        2.0,
+        holds=ping.to in down,
+    )
+    return seen_in(harness.node, finding)
 
 
 def _check_short_ack_time(prober: type[Any], case: Case) -> list[Finding]:
@@ -135,7 +246,7 @@ def _check_unanswered(harness: Harness, ping: Said) -> list[Finding]:
         msgspec.structs.replace(helped, share=(is_indirect + is_exact) / 2),
         only_if(asked, "no helper was asked after ack_s", patient),
         compare(
-            "at the end of the period the target is declared dead",
+            "without any ack, the target is declared dead",
             "after a ping that got no ack, it declared dead:",
             harness.names(down),
             harness.names([ping.to]),
@@ -316,6 +427,7 @@ def relays_probes(subject: Subject, case: Case) -> Verdict:
     )
     if all(finding.holds for finding in findings):  # or it would repeat a failure
         findings += tuple(deductions(_check_one_ping, subject, case))
+        findings += tuple(deductions(_check_busy_helper, subject, case))
     return Verdict(tuple(first_advice_only(findings)), case.seed, node.last_events())
 
 

@@ -4,6 +4,8 @@ from collections.abc import Iterable
 from itertools import product
 from typing import Any
 
+from msgspec.structs import replace
+
 from p2pkit.classroom.labs._advice import (
     advice_needs,
     builds_on,
@@ -11,6 +13,7 @@ from p2pkit.classroom.labs._advice import (
     true_or_false,
 )
 from p2pkit.classroom.labs._deadlines import deductions
+from p2pkit.classroom.labs._pace import excused, timed, watch_until
 from p2pkit.classroom.labs._runs import also_visible
 from p2pkit.classroom.labs.check import ROUNDING, Case, check, deduction, essential
 from p2pkit.classroom.labs.evidence import seen_in
@@ -25,8 +28,10 @@ from p2pkit.classroom.labs.lab5_failure_detection.checks.harness import (
     with_long_period,
     with_visible_seed,
 )
+from p2pkit.classroom.labs.lab5_failure_detection.checks.prober import time_probe
 from p2pkit.harness import Finding, Said, Subject, Verdict, ask
 from p2pkit.harness.scenarios.comparison import Text, calls_of
+from p2pkit.harness.scenarios.findings import in_turn
 
 
 @check(
@@ -79,17 +84,27 @@ def suspects_first(subject: Subject, case: Case) -> Verdict:
     case = with_visible_seed(case, "3.2")
     swim = subject.protocol("Swim", wire.SPEC)
     harness = Harness(swim, case)
+    failed_probe = _check_failed_probe(harness)
+    ends, follows = _check_updates(swim, case)
+    spread, own_pace = _check_verdict(swim, case)
+    pace = own_pace
+    if own_pace.holds and not all(finding.holds for finding in failed_probe):
+        pace = in_turn(time_probe(subject.protocol("Prober", wire.SPEC), case), pace)
     findings = [
-        *_check_failed_probe(harness),
+        *(excused(pace, finding) for finding in failed_probe),
         *_check_refutation(swim, case),
-        *_check_updates(swim, case),
-        *_check_verdict(swim, case),
+        excused(pace, ends),
+        follows,
+        spread,
+        pace if pace.holds or pace is own_pace else replace(pace, weight=0.0),
         _check_own_death(swim, case),
         _check_forwarded_updates(swim, case),
-        _check_later_suspicions(swim, case),
+        excused(pace, _check_later_suspicions(swim, case)),
     ]
     if all(finding.holds for finding in findings):  # or it would repeat a failure
         findings += deductions(_check_own_suspicion, subject, case)
+        findings += deductions(_check_idle_updates, swim, case)
+        findings += deductions(_check_newer_suspicion, swim, case)
     return Verdict(essential(findings, 0), case.seed, harness.node.last_events())
 
 
@@ -110,7 +125,7 @@ def _check_failed_probe(harness: Harness) -> list[Finding]:
     hasty = f"declared dead at once: {harness.names(early)}"
     is_delayed = not early and bool(harness.down)
     dies = ask(
-        "after suspicion_s it is declared dead",
+        "a suspect that does not refute is declared dead",
         ping is not None and ping.to in harness.down,
         harness.node.name_of(start.to),
         f"declared dead: {harness.names(harness.down)}",
@@ -167,7 +182,7 @@ def _check_own_suspicion(subject: Subject, case: Case) -> list[Finding]:
 
 
 def _check_verdict(swim: type[Any], case: Case) -> list[Finding]:
-    """Check when a member declares a death, if it does, and that it spreads it."""
+    """Check that a member spreads a death, and how long it waits before, if it does."""
     harness = Harness(swim, case)
     node = harness.node
     sender, suspect = node.neighbors[:2]
@@ -187,16 +202,21 @@ def _check_verdict(swim: type[Any], case: Case) -> list[Finding]:
         f"updates about it: {sorted(states)}",
         "your own verdict is an update like those that you receive",
     )
-    suspicion_s = harness.config.suspicion_s
-    down_s = [x.at_s for x in node.ctx.log if x.value == wire.Down(suspect)]
-    patient = ask(
-        "a suspect has all of suspicion_s to refute",
-        all(at_s > suspicion_s - STEP_S for at_s in down_s),
-        f"no death in the first {suspicion_s:g} s",
-        f"declared dead after {down_s[0]:.2f} s" if down_s else "",
+    is_spread = seen_in(node, deduction(finding))
+    config = harness.config
+    watch_until(node, lambda: suspect in harness.down, config.period_s)
+    down_s = (x.at_s for x in node.ctx.log if x.value == wire.Down(suspect))
+    waited_s = next(down_s, config.suspicion_s)
+    pace = timed(
+        "after suspicion_s a suspect is declared dead",
+        # A member may notice both the suspicion and its end only at its next period.
+        -STEP_S < waited_s - config.suspicion_s < 2 * config.period_s,
+        "it declared a suspect dead {} after the suspicion came",
+        waited_s,
+        config.suspicion_s,
         "a suspicion stands for `self.config.suspicion_s`",
     )
-    return [seen_in(node, deduction(x)) for x in (finding, patient)]
+    return [is_spread, seen_in(node, deduction(pace))]
 
 
 def _passed_on(harness: Harness, news: wire.News) -> list[wire.News]:
@@ -221,6 +241,54 @@ def _check_own_death(swim: type[Any], case: Case) -> Finding:
         "`dead` about this member is handled like `suspect`",
     )
     return seen_in(harness.node, deduction(finding))
+
+
+def _check_idle_updates(swim: type[Any], case: Case) -> list[Finding]:
+    """Tell a member at incarnation 5 of its old death, and that it is alive at 9."""
+    harness = Harness(swim, case)
+    me = harness.me
+    _passed_on(harness, wire.News(me, "suspect", 4))
+    steps = []
+    for news in wire.News(me, "dead", 2), wire.News(me, "alive", 9):
+        updates = _passed_on(harness, news)
+        finding = ask(
+            "an old death, or any `alive` about itself, keeps the incarnation",
+            {update.incarnation for update in updates} <= {5},
+            "alive 5",
+            f"after suspect 4 and then {_states([news])}, it spread {_states(updates)}",
+            "an update below your own incarnation, or one that says `alive`, changes "
+            "nothing",
+        )
+        steps.append(seen_in(harness.node, finding))
+    return [in_turn(*steps)]
+
+
+def _check_newer_suspicion(swim: type[Any], case: Case) -> list[Finding]:
+    """Replace a suspicion by one with a higher incarnation, which is not refuted."""
+    harness = Harness(swim, case)
+    node = harness.node
+    config = harness.config
+    suspect = node.neighbors[1]
+    _passed_on(harness, wire.News(suspect, "suspect", 0))
+    newer = wire.News(suspect, "suspect", 1)
+    updates = _passed_on(harness, newer)
+    spread = ask(
+        "a suspicion that overrides another one is spread",
+        newer in updates,
+        "suspect 1",
+        f"after suspect 0 and suspect 1, it spread {_states(updates)}",
+        "every accepted update is spread, also if its state is the same",
+    )
+    spread = seen_in(node, spread)
+    latest_s = config.suspicion_s + 2 * config.period_s
+    dies = ask(
+        "a suspicion that overrides another one ends in a death too",
+        suspect in harness.wait_for_deaths(latest_s),
+        f"the death of neighbor 1 after {config.suspicion_s:g} s",
+        f"after suspect 0 and suspect 1, it was not dead within {latest_s:g} s",
+        "every accepted suspicion stands for `self.config.suspicion_s`",
+    )
+    return [in_turn(spread, seen_in(node, dies))]
 
 
 def _check_forwarded_updates(swim: type[Any], case: Case) -> Finding:
