@@ -103,6 +103,7 @@ UNNUMBERED = '" ".join(words if "_" in verb else [number, *words])'
 PRINTS = "each command prints its number and its result within 20 s"
 ECHOES = "a response echoes a transaction id of any length"
 IMPLIED = 'field(arguments, b"implied_port", int)'
+PEERS = 'values[b"values"] = self.torrents[key]'
 GOT = "self.ctx.emit(Got(piece.number))"
 
 
@@ -127,9 +128,16 @@ GOT = "self.ctx.emit(Got(piece.number))"
         (13, "2.1", LINE, '" ".join(words)', PRINTS, "printed '127.13.1.1:6881'"),
         (13, "6.2", LINE, UNNUMBERED, PRINTS, "no line that begins with 23"),
         (13, "2.1", '{b"t": tid} |', '{b"t": b"aa"} |', ECHOES, "response(t=b'aa'"),
+        (13, "4.1", 'values[b"nodes"] = ', "", "the response has", "no valid `nodes`"),
+        (13, "6.1", "(5 * self.minute_s)", "self.minute_s", "a token of 4.5 minutes",
+         "it refused a token after 2 minutes"),
+        (13, "6.1", "(5 * self.minute_s)", "300", "a token of 10.5 minutes",
+         "it still accepted a token after 30 minutes"),
         (13, "6.1", IMPLIED, 'b"implied_port" in arguments', "with `implied_port` 0",
          "it stored the source port 6881"),
         (13, "6.1", 'values[b"token"] = ', "", "`get_peers` always gives", "`token`"),
+        (13, "6.1", PEERS, f'{PEERS}; del values[b"token"]',
+         "`get_peers` always gives", "values=[127.13."),
     ],
 )  # fmt: skip
 def test_only_the_broken_rule_is_blamed(lab, check_id, old, new, claim, text):

@@ -322,7 +322,7 @@ def _check_tip_choices(
 
     The first sequence tests the key idea of the exercise.
     """
-    findings = []
+    findings: list[Finding] = []
     testers = [BranchTester(subject, name, case) for _ in tried]
     for tester, (claim, blocks, rule) in zip(testers, tried, strict=True):
         offers = [(block, n == len(blocks)) for n, block in enumerate(blocks, 1)]

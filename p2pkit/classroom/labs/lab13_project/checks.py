@@ -139,12 +139,13 @@ def _check_found(
 
 def _contacts(
     client: KrpcPeer, key: int, method: bytes = b"find_node", **more: bytes
-) -> list[str]:
-    """Return the addresses of the nodes that the node names in response to a query."""
+) -> list[str] | None:
+    """Return the addresses that a response names; None if it has no valid `nodes`."""
     argument = "target" if method == b"find_node" else "info_hash"
     arguments = {argument: key.to_bytes(20), **more}
     reply = parse(bencode(client.ask(method, b"", **arguments)))
-    return [format_address(x.address) for x in getattr(reply, "nodes", None) or ()]
+    nodes = getattr(reply, "nodes", None)
+    return None if nodes is None else [format_address(x.address) for x in nodes]
 
 
 def _misnamed(bed: Testbed, method: bytes, kept: list[Any], *keys: int) -> str:
@@ -154,6 +155,8 @@ def _misnamed(bed: Testbed, method: bytes, kept: list[Any], *keys: int) -> str:
     for key in keys:
         named = _contacts(bed.client(), key, method, id=far_id)
         what = f"{method.decode()} {key:040x}"
+        if named is None:
+            return f"the response to {what} has no valid `nodes`"
         if fault := _differs(what, named, bed.closest(key, kept)):
             return fault
     return ""
@@ -165,7 +168,7 @@ def _names_silent_peer(bed: Testbed) -> str:
     silent = bed.puppet(node_id=silent_id)
     silent.send(krpc.write(Ping(b"bb", silent_id, False)))
     bed.wait(5.0)
-    named = _contacts(bed.client(), silent_id)
+    named = _contacts(bed.client(), silent_id) or ()
     return f"{where(silent)} was returned" if where(silent) in named else ""
 
 
@@ -360,12 +363,12 @@ def checks_tokens(subject: Subject, case: Case) -> Verdict:
         token_of = f"with the token of {owner.line.host}"
         return "" if peers == expected else f"{announced} {token_of}, it has {peers}"
 
-    def has_token() -> str:
-        values = owner.reply(b"get_peers", info_hash=bytes(20))
+    def has_token(key: bytes) -> str:
+        values = owner.reply(b"get_peers", info_hash=key)
         return "" if b"token" in values else "its response has no `token`"
 
-    def ignores_implied() -> str:
-        arguments = {"info_hash": (key := bytes([1] * 20)), "port": 9}
+    def ignores_implied(key: bytes) -> str:
+        arguments = {"info_hash": key, "port": 9}
         owner.reply(
             b"announce_peer", implied_port=0, token=_token(owner, key), **arguments
         )
@@ -389,6 +392,7 @@ def checks_tokens(subject: Subject, case: Case) -> Verdict:
 
     error = "error 203"
     rule = partial(on_test, bed)
+    gives_token = partial(rule, "`get_peers` always gives a token", has_token)
     far = bed.node.me.id ^ 1 << 159
     claim = "a token from another copy of the node is refused"
     unforgeable = rule(claim, forge, expected=error)
@@ -396,12 +400,13 @@ def checks_tokens(subject: Subject, case: Case) -> Verdict:
     names = rule(claim, _misnamed, bed, b"get_peers", _introduce(bed), bed.key(), far)
     valid, implied, invalid = _conform(bed, "with a valid token", "implied", error)
     if not valid.holds:
-        valid = in_turn(rule("`get_peers` always gives a token", has_token), valid)
+        valid = in_turn(gives_token(bytes(20)), valid)
     bound = rule("another IP address cannot use a token", stores, bed.client())
     once = rule("each host and port is stored once", keeps_all)
     if not once.holds:
         claim = "with `implied_port` 0, the argument `port` is stored"
-        once = in_turn(rule(claim, ignores_implied), once)
+        key = bytes([1] * 20)  # has a peer after the first of these tests
+        once = in_turn(rule(claim, ignores_implied, key), gives_token(key), once)
     if_stored = partial(builds_on, valid.holds, "it stores no plain announcement")
     young = _check_lifetime(bed, "a token of 4.5 minutes is accepted", 9, True)
     old = _check_lifetime(bed, "a token of 10.5 minutes is refused", 21, False)
@@ -570,7 +575,7 @@ def evicts(subject: Subject, case: Case) -> Verdict:
 
     def only_live() -> str:
         for peer in bed.peers:
-            named.update(_contacts(client, peer.me.id))
+            named.update(_contacts(client, peer.me.id) or ())
             if dead := sorted(named & {*map(where, crashed)}):
                 since_s = 50 * bed.config.minute_s
                 return f"{since_s:g} s after their crash, it names {abridged(dead)}"
