@@ -61,6 +61,10 @@ def test_the_reports_row_corrects_a_group(term):
     assert term.points() == {"ada": 70, "cy": 70}
     assert not decisions(term)
 
+    write_sheet(term, dict.fromkeys(FIRST, "Next"))
+    term.grade()
+    assert term.points() == {"ada": 70, "cy": 70}
+
 
 def test_an_override_gives_points_to_a_student_who_joined(term):
     grade(term, FIRST, Red=(4, 70))

@@ -195,7 +195,12 @@ class Register:
         # The time is the uploader's, whoever gets the grade.
         members = self.members(label, slug)
         listed = members if self.has_groups(slug) else ()
-        students = [*(self._owner(label, slug) or listed or students)]
+        named = self._owner(label, slug) or listed
+        if not named and self.has_groups(slug):
+            groups = (self.group_of(student, slug) for student in students)
+            if not all(group <= {*students} for group in groups):
+                return None  # their rows are about other groups
+        students = [*(named or students)]
         is_group = len(students) > 1 or members
         is_theirs = bool(self._numbered(label, slug) & {*students})
         if is_group:  # only a participant's number ties the roster to an assignment

@@ -158,4 +158,4 @@ def test_a_ledger_of_version_1_keeps_its_grades(term: Term, writes: int) -> None
     for _ in range(2):
         assert "left out" in term.grade()
         assert term.points() == {"ada": 60, "cy": None}
-    assert json.loads(term.read("ledger/index.json"))["version"] == 3
+    assert json.loads(term.read("ledger/index.json"))["version"] == 4
