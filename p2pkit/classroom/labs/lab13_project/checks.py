@@ -430,13 +430,13 @@ MAX_TOKEN_STEPS = 60
 
 def _check_lifetime(bed: Testbed, claim: str, steps: int, is_valid: bool) -> Finding:
     """Use tokens that are `steps` half minutes old; time the first that is wrong."""
-    key = bed.key().to_bytes(20)
+    first_key = bed.key()
     step_s = bed.config.minute_s / 2
     start_s = bed.sim.now()
-    issued: list[tuple[KrpcPeer, Any]] = []
+    issued: list[tuple[KrpcPeer, bytes, Any]] = []
 
     def use(number: int, expect: Callable[..., Any], *code: int) -> Any:
-        holder, token = issued[number]
+        holder, key, token = issued[number]
         arguments = {"info_hash": key, "port": 9, "token": token}
         return expect(holder, b"announce_peer", *code, **arguments)
 
@@ -444,7 +444,8 @@ def _check_lifetime(bed: Testbed, claim: str, steps: int, is_valid: bool) -> Fin
         # A token's lifetime depends on when it was given, so try many moments.
         for step in range(steps + 12):
             bed.wait(start_s + step * step_s - bed.sim.now())
-            issued.append((client := bed.client(), _token(client, key)))
+            key = (first_key ^ step).to_bytes(20)
+            issued.append((client := bed.client(), key, _token(client, key)))
             if step >= steps and is_valid:
                 use(step - steps, KrpcPeer.reply)
             elif step >= steps:
