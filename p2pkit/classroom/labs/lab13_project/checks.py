@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from functools import partial, wraps
-from itertools import count, product
+from itertools import product
 from typing import Any
 
 from msgspec.structs import replace
@@ -19,9 +19,11 @@ from p2pkit.classroom.labs.check import (
     essential,
     together,
 )
+from p2pkit.classroom.labs.lab13_project.attacks import ATTACKS, INVALID
 from p2pkit.classroom.labs.lab13_project.findings import (
     Fault,
     explained,
+    missed_peers,
     on_command,
     on_lookups,
     on_test,
@@ -32,12 +34,13 @@ from p2pkit.classroom.labs.lab13_project.log import Command
 from p2pkit.classroom.labs.lab13_project.testbed import (
     K,
     Testbed,
+    get_token,
     key_of,
     parse,
     program_port,
     where,
 )
-from p2pkit.core import Contact, LabError, RequestTimeout, format_address
+from p2pkit.core import LabError, RequestTimeout, format_address
 from p2pkit.core.driver import seeded
 from p2pkit.core.libraries import bencode
 from p2pkit.core.value_text import counted
@@ -48,18 +51,12 @@ from p2pkit.harness.scenarios.comparison import abridged, mismatch, returns
 from p2pkit.harness.scenarios.findings import in_turn
 from p2pkit.harness.scenarios.message_journal import Entry
 from p2pkit.protocols.kademlia import krpc
-from p2pkit.protocols.kademlia.messages import Error, GetPeers, Ping, Query, Reply
+from p2pkit.protocols.kademlia.messages import GetPeers, Ping
 
 NAMES = ("Node", "Hosted", "bencode", "bdecode")
 stage = partial(check, names=NAMES, kind="simulated", needs=("2.1",))
 routing = partial(stage, needs=("3.1",))
 hardening = partial(stage, kind="lossy", needs=("6.2",))
-
-INVALID = (
-    b"", b"x", b"e", b"ie", b"i-0e", b"i03e", b"i 1e", b"i1_0e", b"i1", b"5:abc", b"l",
-    b"-1:", b"li1e", b"d1:ae", b"di1ei2ee", b"d1:ai1e", b"i1ei2e", b"99999999999:a",
-    b"i+1e",
-)  # fmt: skip
 
 
 def _also_simulated(what: str, **given: Any) -> Callable[[Judge], Judge]:
@@ -121,16 +118,6 @@ def _check_ended(bed: Testbed, claim: str, commands: list[Command]) -> Finding:
     return on_command(bed, claim, False, expected, wrong, needs_result=False)
 
 
-def _misses(bed: Testbed, published: dict[int, str]) -> list[Fault]:
-    """Look up torrents; return each lookup that gives other than the announced peer."""
-    lookups = bed.commands(f"get_peers {key:040x}" for key in published)
-    return [
-        Fault(f"{lookup.outcome}, not {[peer]}", lookup)
-        for lookup, peer in zip(lookups, published.values(), strict=True)
-        if {*lookup.addresses} != {peer}
-    ]
-
-
 def _check_found(
     bed: Testbed, misses: list[Fault], total: int, share: float
 ) -> Finding:
@@ -170,10 +157,6 @@ def _names_silent_peer(bed: Testbed) -> str:
     bed.wait(5.0)
     named = _contacts(bed.client(), silent_id) or ()
     return f"{where(silent)} was returned" if where(silent) in named else ""
-
-
-def _token(client: KrpcPeer, key: bytes) -> Any:
-    return client.reply(b"get_peers", info_hash=key).get(b"token", b"")
 
 
 def _introduce(bed: Testbed) -> list[Any]:
@@ -341,12 +324,12 @@ def checks_tokens(subject: Subject, case: Case) -> Verdict:
     twin = Testbed(subject, case, variant="twin")
     forged = b""
     with suppress(Deviation, RequestTimeout):  # the other rules report it
-        forged = _token(twin.client(), bytes(20))
+        forged = get_token(twin.client(), bytes(20))
     bed = Testbed(subject, case)
     owner = bed.client()
 
     def forge() -> None:
-        _token(owner, key := bytes(20))
+        get_token(owner, key := bytes(20))
         owner.refusal(b"announce_peer", 203, info_hash=key, port=9, token=forged)
 
     def stored(key: bytes) -> list[Any]:
@@ -354,7 +337,7 @@ def checks_tokens(subject: Subject, case: Case) -> Verdict:
         return sorted(getattr(reply, "peers", ()))
 
     def stores(client: KrpcPeer, *ports: int) -> str:
-        token = _token(owner, key := bed.key().to_bytes(20))
+        token = get_token(owner, key := bed.key().to_bytes(20))
         for port in (1, 65535, 1):
             client.ask(b"announce_peer", info_hash=key, port=port, token=token)
         peers = stored(key)
@@ -370,7 +353,7 @@ def checks_tokens(subject: Subject, case: Case) -> Verdict:
     def ignores_implied(key: bytes) -> str:
         arguments = {"info_hash": key, "port": 9}
         owner.reply(
-            b"announce_peer", implied_port=0, token=_token(owner, key), **arguments
+            b"announce_peer", implied_port=0, token=get_token(owner, key), **arguments
         )
         if stored(key) != [(owner.line.host, owner.port)]:
             return ""
@@ -382,7 +365,7 @@ def checks_tokens(subject: Subject, case: Case) -> Verdict:
         clients = (owner, bed.client())
         keys = [bed.key().to_bytes(20) for _ in "ab"]
         for key, client in product(keys, clients):
-            arguments = {"info_hash": key, "port": 9, "token": _token(client, key)}
+            arguments = {"info_hash": key, "port": 9, "token": get_token(client, key)}
             client.reply(b"announce_peer", implied_port=0, **arguments)
         if (got := stored(keys[0])) != sorted(
             (client.line.host, 9) for client in clients
@@ -445,7 +428,7 @@ def _check_lifetime(bed: Testbed, claim: str, steps: int, is_valid: bool) -> Fin
         for step in range(steps + 12):
             bed.wait(start_s + step * step_s - bed.sim.now())
             key = (first_key ^ step).to_bytes(20)
-            issued.append((client := bed.client(), key, _token(client, key)))
+            issued.append((client := bed.client(), key, get_token(client, key)))
             if step >= steps and is_valid:
                 use(step - steps, KrpcPeer.reply)
             elif step >= steps:
@@ -482,7 +465,7 @@ def _check_lifetime(bed: Testbed, claim: str, steps: int, is_valid: bool) -> Fin
 @stage("6.2", "The node announces and finds peers", points=7, needs=("5.1",), size=100)
 def announces(subject: Subject, case: Case) -> Verdict:
     bed = Testbed(subject, case, is_joined=True)
-    finds = _check_found(bed, _misses(bed, bed.publish(10)), 10, 0.9)
+    finds = _check_found(bed, missed_peers(bed, bed.publish(10)), 10, 0.9)
     keys = [bed.key() for _ in range(10)]
     peer = bed.node.me.address[0], bed.rng.randrange(1024, 65536)
     announcements = bed.commands(f"announce {key:040x} {peer[1]}" for key in keys)
@@ -545,7 +528,7 @@ def survives_loss(subject: Subject, case: Case) -> Verdict:
     pinged = _check_ping("`ping` succeeds if two queries are lost", bed, deaf)
     published = bed.publish(20)
     bed.disrupt(crashed := bed.rng.sample(bed.peers, case["crashes"]), loss=0.2)
-    finds = _check_found(bed, _misses(bed, published), 20, 0.8)
+    finds = _check_found(bed, missed_peers(bed, published), 20, 0.8)
     dead = {*map(where, crashed)}
     lookups = bed.commands(f"find_node {peer.me.id:040x}" for peer in crashed[:10])
     faults = [
@@ -592,126 +575,6 @@ def evicts(subject: Subject, case: Case) -> Verdict:
     return _verdict(bed, [live, with_exchanges(bed, quiet, sent)], 0)
 
 
-# Stage 8: each attack returns or raises what went wrong.
-
-
-def _malformed_queries(bed: Testbed) -> str:
-    client = bed.client()
-    key = bed.key().to_bytes(20)
-    methods: Any = {b"ping": {}, b"find_node": {"target": key}}
-    methods[b"get_peers"] = torrent = {"info_hash": key}
-    methods[b"announce_peer"] = torrent | {"port": 7001, "token": _token(client, key)}
-    odd_values: list[Any] = [-1, 65536, key[1:], key + b"x", [], {}]
-    for data in (*INVALID, b"l" * 4000, b"d1:a" * 1000, b"le", b"de", b"i7e"):
-        client.shout(data)
-    for (method, arguments), odd in product(methods.items(), odd_values):
-        query = {b"t": b"zz", b"y": b"q", b"q": method, b"a": {b"id": key}}
-        for field in query:
-            client.shout(bencode(query | {field: odd}))
-        for name in ("id", *arguments):
-            with suppress(RequestTimeout):
-                if client.ask(method, **arguments | {name: odd}).get(b"y") == b"r":
-                    return f"it accepts {method.decode()} with {name} = {odd!r}"
-        client.reply(b"get_peers", info_hash=key)
-    return ""
-
-
-def _forged_responses(bed: Testbed) -> object:
-    def race(puppet: Any, query: Query) -> None:
-        forger.send(krpc.write(Error(query.tid, 201, "forged")))
-        forger.respond(query)
-        puppet.respond(query)
-
-    forger = bed.puppet()
-    live = bed.puppet(race)
-    silent = bed.puppet(lambda _, query: forger.respond(query))
-    forger.send(krpc.write(Error(b"aa", 201, "unsolicited")))
-    if (ping := bed.command("ping", live)).result != [where(live)]:
-        text = "after a forged response and error, `ping` misses the real response"
-        return Fault(text, ping)
-    ping = bed.command("ping", silent)
-    believed = {*ping.addresses, *bed.command("table").addresses}
-    if any(not isinstance(parse(data), Query) for data in forger.inbox):
-        text = "it answers a response, so two such nodes would never stop"
-        return Fault(text, ping, needs_result=False)
-    wrong = sorted(believed & {where(silent), where(forger)})
-    text = f"after a forged response, `ping` or `table` gives {wrong}"
-    return wrong and Fault(text, ping, needs_result=False)
-
-
-def _malformed_responses(bed: Testbed) -> Fault | None:
-    def respond(change: Any, puppet: Any, query: Query) -> None:
-        values: Any = {
-            b"id": puppet.ctx.me.id.to_bytes(20),
-            b"token": b"x",
-            b"nodes": b"",
-        }
-        if not isinstance(query, Ping) or change in false_ids:
-            values = values | change if isinstance(change, dict) else change
-        kind = b"e" if isinstance(values, list) else b"r"
-        puppet.send(bencode({b"t": query.tid, b"y": kind, kind: values}))
-
-    own = bed.node.me.id.to_bytes(20)
-    false_ids = [{b"id": node_id} for node_id in (own, own[1:], own + b"x")]
-    changes = [7, {b"id": 7}, {b"token": [7]}, {b"nodes": [7] * 26}, {b"values": 7}]
-    changes += [{b"values": [b"short", 7, [7] * 6]}, [202, b"busy"], [], *false_ids]
-    published = bed.publish(len(changes) + 1)
-    changes.append({b"nodes": [*published][-1].to_bytes(20) + b"\x7f" * 5})
-    for key, change in zip(published, changes, strict=True):
-        puppet = bed.puppet(partial(respond, change), key ^ 1)
-        bed.closest(key)[0].protocol.peers.table.on_response(puppet.ctx.me, 0.0)
-        ping = bed.command("ping", puppet)
-        table = bed.command("table")
-        is_known = change in false_ids and where(puppet) in table.addresses
-        if is_known or (change in false_ids[1:] and ping.result):
-            text = f"{'`table`' if is_known else '`ping`'} gives a node with {change}"
-            return Fault(text, ping, where(puppet), needs_result=False)
-    if missed := _misses(bed, published):
-        return missed[0]._replace(text=f"{len(missed)} wrong; {missed[0].text}")
-    announcements = bed.commands(f"announce {key:040x} 7001" for key in published)
-    for command in announcements:
-        if command.result is None:
-            return Fault(command.outcome, command, needs_result=bool(command.printed))
-    if strays := {entry.peer for entry in bed.sent()} - {*bed.journal.names.values()}:
-        return Fault(
-            f"it queries {min(strays)}, a truncated contact", announcements[-1]
-        )
-    return None
-
-
-def _endless(verb: str, size: int, bed: Testbed) -> Fault | None:
-    key = bed.node.me.id ^ 1 << 120
-    steps = count()
-    start = 1 << 100
-
-    def lead_on(liar: Any, query: Any) -> None:
-        step = next(steps) if key_of(query) == key else 0
-        closer = Contact(key ^ start - step - 1, liars[(step + 1) % size].getsockname())
-        liar.send(krpc.write(Reply(query.tid, key ^ start - step, (closer,), b"tk")))
-
-    liars = [bed.puppet(lead_on, key ^ start) for _ in range(size)]
-    bed.command("ping", liars[0])
-    lookup = bed.command(f"{verb} {key:040x}")
-    heard = sum(len(liar.inbox) for liar in liars) - 1  # without the ping
-    is_bounded = 0 < heard <= 200
-    if is_bounded and lookup.result is not None:
-        return None
-    text = (
-        f"it sent them {counted(heard, 'datagram')} (1 to 200 pass); {lookup.outcome}"
-    )
-    return Fault(text, lookup, needs_result=is_bounded and bool(lookup.printed))
-
-
-ATTACKS: dict[str, Callable[[Testbed], object]] = {
-    "it refuses malformed queries and goes on responding": _malformed_queries,
-    "it ignores responses from nodes that it did not query": _forged_responses,
-    "lookups succeed despite errors and malformed responses": _malformed_responses,
-    "a lookup ends if a node keeps naming new ids": partial(_endless, "find_node", 1),
-    "`find_node` ends in a chain of closer nodes": partial(_endless, "find_node", 205),
-    "`get_peers` ends in a chain of closer nodes": partial(_endless, "get_peers", 205),
-}
-
-
 @hardening("8.1", "The node withstands hostile packets", points=12, size=30)
 def withstands_attacks(subject: Subject, case: Case) -> Verdict:
     def judge(claim: str) -> Finding:
@@ -737,7 +600,7 @@ def _serve(subject: Subject, case: Case) -> tuple[Testbed, dict[int, str], list[
     published = bed.publish(LOOKUPS)
     crashes = bed.rng.randint(size // 20, size // 8)
     bed.disrupt(bed.rng.sample(bed.peers, crashes), loss=0.05)
-    return bed, published, _misses(bed, published)
+    return bed, published, missed_peers(bed, published)
 
 
 @hardening("9.1", "It finds peers for few bytes", points=20, kind="cost", size=200)

@@ -102,6 +102,16 @@ def on_lookups(
     return explained(bed, finding, fault)
 
 
+def missed_peers(bed: Testbed, published: dict[int, str]) -> list[Fault]:
+    """Look up torrents; return each lookup that gives other than the announced peer."""
+    lookups = bed.commands(f"get_peers {key:040x}" for key in published)
+    return [
+        Fault(f"{lookup.outcome}, not {[peer]}", lookup)
+        for lookup, peer in zip(lookups, published.values(), strict=True)
+        if {*lookup.addresses} != {peer}
+    ]
+
+
 def on_test(
     bed: Testbed, claim: str, test: Callable[..., Any], *args: Any, expected: str = ""
 ) -> Finding:

@@ -51,6 +51,11 @@ def key_of(message: Any) -> int:
     return getattr(message, "target", 0) or getattr(message, "infohash", 0)
 
 
+def get_token(client: KrpcPeer, key: bytes) -> Any:
+    """Ask the node for a token; return empty bytes if it gives none."""
+    return client.reply(b"get_peers", info_hash=key).get(b"token", b"")
+
+
 def program_port(subject: Subject) -> int | None:
     """Return the free port that the bridge to a real program chose; else None."""
     protocol = subject.protocol("Hosted", SPEC)
