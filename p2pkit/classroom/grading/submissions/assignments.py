@@ -76,14 +76,7 @@ class Assignments:
                 for other in uploads
                 if other == id_ or uploads[other] & uploads[id_]
             ]
-            named = {lab for other in same for lab in downloads[other].labs}
-            labs = {*downloads[id_].labs} or named or implied[id_]
-            labs = labs or set[str]().union(*(implied[other] for other in same))
-            if labs:
-                self._confirmed.add(id_)
-            if labs and not named:
-                self._ask_for_second_lab(id_, same, labs)
-            self._labs[id_] = labs or self._evident_labs(id_, same)
+            self._labs[id_] = self._labs_of(id_, same, implied)
         self._entries = {
             id_: {(attempt.id, sighting.label.entry) for attempt, sighting in files}
             for id_, files in self._files.items()
@@ -163,6 +156,19 @@ class Assignments:
         if sighting.download in self._old and sighting.download not in self._confirmed:
             return self._old.accepted(attempt, sighting.download)
         return attempt.lab in self._labs[sighting.download]
+
+    def _labs_of(
+        self, id_: str, same: list[str], implied: Mapping[str, set[str]]
+    ) -> set[str]:
+        """Return a download's labs: as named, as the settings imply, or as evident."""
+        named = {lab for other in same for lab in self.downloads[other].labs}
+        tied = implied[id_] or set[str]().union(*(implied[other] for other in same))
+        if not (named or tied):
+            return self._evident_labs(id_, same)
+        self._confirmed.add(id_)
+        if not named:
+            self._ask_for_second_lab(id_, same, tied)
+        return {*self.downloads[id_].labs} or named or tied
 
     def _implied_labs(self, id_: str) -> set[str]:
         """Return the labs to which the settings tie a download."""

@@ -481,10 +481,7 @@ class Collection:
         )
         uploads = files or self._own_archives(path)  # they are empty
         if not is_submission:
-            archives = [file for file in files if file.suffix.lower() in ARCHIVES]
-            is_damaged = not self._files.unreadable.isdisjoint(archives)
-            has_work = notebooks or (is_damaged and not is_stranger)
-            uploads = [*notebooks, *archives] if has_work else []
+            uploads = self._possible_work(files, [*notebooks], is_stranger=is_stranger)
         for file in uploads:
             is_filed = bool(label.platform) or label.entry != file.name
             self._candidates[file.absolute()] = _Candidate(
@@ -498,6 +495,15 @@ class Collection:
                 problem,
                 is_unread=file not in notebooks,
             )
+
+    def _possible_work(
+        self, files: list[Path], notebooks: list[Path], *, is_stranger: bool
+    ) -> list[Path]:
+        """Return the files that may be work, in a folder that no table knows."""
+        archives = [file for file in files if file.suffix.lower() in ARCHIVES]
+        is_damaged = not self._files.unreadable.isdisjoint(archives)
+        has_work = notebooks or (is_damaged and not is_stranger)
+        return [*notebooks, *archives] if has_work else []
 
     def _own_archives(self, path: Path) -> list[Path]:
         """Return the zip files that a submission is, or has at its top."""
