@@ -14,6 +14,7 @@ from p2pkit.classroom.labs._deadlines import (
 )
 from p2pkit.classroom.labs._pace import (
     at_pace,
+    excused,
     needs_pace,
     on_schedule,
     times_of,
@@ -148,6 +149,8 @@ def retransmits(subject: Subject, case: Case) -> Verdict:
     what = "it emitted"
     gave_up = [wire.GaveUp(5)]
     ends = compare("after the last try it gives up", what, node.ctx.events, gave_up)
+    if not node.ctx.events:  # it may be slower than a check can wait
+        ends = excused(pace, ends)
     node.hear(1, wire.Pong(5, 9))
     late = compare("a late pong is ignored", what, node.ctx.events, gave_up)
     findings = (

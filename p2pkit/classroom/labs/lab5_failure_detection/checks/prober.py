@@ -24,6 +24,7 @@ from p2pkit.classroom.labs.lab5_failure_detection.checks.harness import (
     with_visible_seed,
     without_updates,
 )
+from p2pkit.core import Address
 from p2pkit.harness import Finding, Said, Subject, Verdict, ask, shown
 from p2pkit.harness.scenarios.comparison import compare, sends
 from p2pkit.harness.scenarios.findings import in_turn
@@ -119,40 +120,15 @@ def _check_late_acks(prober: type[Any], case: Case) -> list[Finding]:
         if len(earlier) == 2 and ping.to not in {old.to for old in earlier}:
             for old in earlier:
                 harness.ack(old)
+            harness.wait_for_failure(ping)
             return [_check_not_saved(harness, ping, "a late ack of an earlier probe")]
         harness.ack(ping)
         earlier = [*earlier[-1:], ping]
     return []
 
 
-def _check_busy_helper(subject: Subject, case: Case) -> list[Finding]:
-    """Ask for help while a member's own first probe waits, and after it has failed."""
-    harness = Harness(subject.protocol("Prober", wire.SPEC), case)
-    node = harness.node
-    twin = Harness(subject.protocol("Prober", wire.SPEC), case)
-    if (ping := harness.probe()) is None or twin.probe() != ping:
-        return []
-    if ping.to not in twin.wait_for_failure(ping):  # check 2.1 reports that
-        return []
-    requester, live, *_ = (peer for peer in node.neighbors if peer != ping.to)
-    for tag in 7, 8:
-        for relayed in node.hear(requester, wire.PingReq(tag, live)).only(wire.Ping):
-            harness.ack(relayed)
-    apart = _check_not_saved(harness, ping, "the ack of a ping for another member")
-    twin.node._begin_case()
-    sent = without_updates(twin.node.hear(requester, wire.PingReq(7, ping.to)))
-    helps = sends(
-        "a helper also pings a target that it has declared dead",
-        sent,
-        f"one Ping to {node.name_of(ping.to)}",
-        "a helper pings the target once per request: its own verdict may be false",
-        holds=[packet.to for packet in sent] == [ping.to],
-    )
-    return [apart, helps]
-
-
 def _check_not_saved(harness: Harness, ping: Said, ack: str) -> Finding:
-    down = harness.wait_for_failure(ping)
+    down = harness.down
     finding = compare(
         f"{ack} does not save a silent target",
         f"{harness.node.name_of(ping.to)} never answered its ping; it declared dead:",
@@ -426,7 +402,6 @@ def relays_probes(subject: Subject, case: Case) -> Verdict:
         _check_later_relays(subject, case),
     )
     if all(finding.holds for finding in findings):  # or it would repeat a failure
-        findings += tuple(deductions(_check_one_ping, subject, case))
         findings += tuple(deductions(_check_busy_helper, subject, case))
     return Verdict(tuple(first_advice_only(findings)), case.seed, node.last_events())
 
@@ -470,15 +445,24 @@ def _check_silent_target(subject: Subject, case: Case) -> Finding:
     return deduction(sends(claim, acks, "no Ack", rule, holds=not acks))
 
 
-def _check_one_ping(subject: Subject, case: Case) -> list[Finding]:
-    """Count a helper's pings of a silent target, beyond those of its own probes."""
+def _check_busy_helper(subject: Subject, case: Case) -> list[Finding]:
+    """Compare helpers with an idle member; no peer answers their own probes."""
     prober = subject.protocol("Prober", wire.SPEC)
     idle = Harness(prober, case)
-    node = Harness(prober, case).node
-    wait_s = 2 * idle.config.period_s
-    own = idle.node.wait(wait_s)
-    sent = node.hear(0, wire.PingReq(7, node.neighbors[5])) + node.wait(wait_s)
-    pings = len(sent.only(wire.Ping)) - len(own.only(wire.Ping))
+    own = idle.node.wait(2 * idle.config.period_s).only(wire.Ping)
+    findings = [_check_one_ping(Harness(prober, case), len(own))]
+    if own and own[0].to in idle.down:  # or check 2.1 reports it
+        findings.append(_check_shared_tags(Harness(prober, case), own[0]))
+        findings.append(_check_dead_target(idle, own[0].to))
+    return findings
+
+
+def _check_one_ping(harness: Harness, own_pings: int) -> Finding:
+    """Count a helper's pings of a silent target, beyond those of its own probes."""
+    node = harness.node
+    sent = node.hear(0, wire.PingReq(7, node.neighbors[5]))
+    sent += node.wait(2 * harness.config.period_s)
+    pings = len(sent.only(wire.Ping)) - own_pings
     finding = ask(
         "a helper pings a silent target once",
         pings <= 1,
@@ -486,4 +470,31 @@ def _check_one_ping(subject: Subject, case: Case) -> list[Finding]:
         f"{pings} of them",
         "a helper does not retransmit its ping",
     )
-    return [seen_in(node, finding)]
+    return seen_in(node, finding)
+
+
+def _check_shared_tags(harness: Harness, probe: Said) -> Finding:
+    """Let a member help with a live target while its own first probe waits."""
+    node = harness.node
+    requester, live, *_ = (peer for peer in node.neighbors if peer != probe.to)
+    harness.wait_after(probe, 0.0)
+    for ping in node.hear(requester, wire.PingReq(7, live)).only(wire.Ping):
+        harness.ack(ping)
+    harness.wait_after(probe, harness.config.period_s)
+    if probe.to not in harness.down:
+        harness.wait_for_failure(probe)
+    return _check_not_saved(harness, probe, "the ack of a ping for another member")
+
+
+def _check_dead_target(harness: Harness, dead: Address) -> Finding:
+    node = harness.node
+    requester = next(peer for peer in node.neighbors if peer != dead)
+    node._begin_case()
+    sent = node.hear(requester, wire.PingReq(7, dead))
+    return sends(
+        "a helper also pings a target that it has declared dead",
+        sent,
+        f"one Ping to {node.name_of(dead)}",
+        "a helper pings the target once per request: its own verdict may be false",
+        holds=[packet.to for packet in sent] == [dead],
+    )
