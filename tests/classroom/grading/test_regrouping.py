@@ -100,6 +100,7 @@ def test_work_in_two_groups_needs_a_decision(term, reason):
     term.accept(reason)
     term.grade()
     assert term.points()["ben"] == 40
+    assert "partners with different" not in term.read("report.txt")
 
 
 def test_an_upload_that_no_download_has_concerns_only_todays_members(term):

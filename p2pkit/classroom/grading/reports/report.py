@@ -347,6 +347,11 @@ class _LabReport:
         ]
 
     def _differs_from_partners(self, grade: Grade) -> bool:
+        """Return whether a team has several files, other than by a change of groups."""
+        keys = [(member, self.slug) for member in grade.entry.team]
+        attempts = (self.folder.histories.get(key, NO_HISTORY).counts for key in keys)
+        if all(attempt and attempt.is_group for attempt in attempts):
+            return False
         team = [
             self.grades[member] for member in grade.entry.team if member in self.grades
         ]
