@@ -160,3 +160,15 @@ def test_tables_are_read_back_as_people_save_them(tmp_path, form, seed):
 def test_documents_are_read_back(tmp_path, form, seed):
     for graph in random_graphs(random.Random(f"{form} {seed}")):
         assert_reads(tmp_path / "graph", DOCUMENTS[form](graph).encode(), graph, form)
+
+
+def test_a_missing_weight_in_json_is_no_repeated_key(tmp_path):
+    graph = nx.Graph([("ann", "bob", {"ms": 12.5}), ("bob", "cid", {"ms": np.nan})])
+    path = tmp_path / "overlay.json"
+    path.write_text(json.dumps(nx.node_link_data(graph)))
+
+    assert "3 nodes, 2 edges" in str(read_topology(path))
+
+    path.write_text('{"ann": ["bob"], "ann": ["cid"]}')
+    with pytest.raises(ValueError, match="the key 'ann' twice"):
+        read_topology(path)
