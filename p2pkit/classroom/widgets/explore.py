@@ -25,8 +25,9 @@ MAX_SITE_FRAMES = 16
 _DEBOUNCE_S = 0.05
 """How long sliders must rest before a run, so that a drag skips values on its way."""
 
-_GHOST_COLORS = {"Gray": "#b4b4b4", "Yellow": "#e6c800", "Pink": "#f070d0"}
-"""The colors for the previous plot, in order of preference."""
+_GHOST_COLORS = {"Gray": "#b4b4b4", "Pink": "#ffa3c4", "Tan": "#e0b884"}
+"""The colors for the previous plot, in order of preference; pale, so that it recedes."""
+_GHOST_STYLE = {"linewidth": 0.8, "markersize": 4, "markeredgewidth": 0.8}
 _DISTINCT_RGB = 0.3
 """Two colors can be told apart from this distance on, with channels from 0 to 1."""
 
@@ -45,8 +46,8 @@ class Explore:
 
     A slider's move runs `draw` in a background thread. Plots are cached. Runs made
     with `each` or `sweep` move a progress bar, and stop when a slider moves again.
-    The previous plot stays behind the new one, if both have the same axes. It is gray,
-    or has another color if the new plot uses gray.
+    The previous plot stays behind the new one, if both have the same axes. It is thin
+    and gray, or has another pale color if the new plot uses gray.
 
     Parameters
     ----------
@@ -282,17 +283,18 @@ def _draw_ghost(ax: Any, old: Any, color: str) -> list[Any]:
     drawn = []
     has_bars = any(patch.get_fill() for patch in ax.patches)
     look = {"color": color, "zorder": 1.5 if has_bars else 0.9}  # over bars only
+    look |= _GHOST_STYLE | {"fillstyle": "none"}  # a fill would tint translucent dots
     for line in old.lines:
         if line.get_transform() is old.transData:  # not a reference line
             style = {k: getattr(line, f"get_{k}")() for k in ("ls", "ds", "marker")}
             drawn += ax.plot(*line.get_xydata().T, **style, **look)
     for dots in old.collections:
         if dots.get_offset_transform() is old.transData:
-            drawn += ax.plot(*dots.get_offsets().T, ".", **look)
+            drawn += ax.plot(*dots.get_offsets().T, "o", **look)
     for bar in old.patches:
         if bar.get_data_transform() is old.transData:
             outline = bar.get_patch_transform().transform_path(bar.get_path())
-            drawn += ax.plot(*outline.vertices.T, linewidth=1, **look)
+            drawn += ax.plot(*outline.vertices.T, **look)
     if drawn and not ax.get_autoscalex_on():
         ax.set_xlim(_widened(ax.get_xlim(), old.get_xlim()))
     if drawn and not ax.get_autoscaley_on():

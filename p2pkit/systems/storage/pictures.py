@@ -64,8 +64,8 @@ def redundancy(
     """Draw the fragments that each value has, second by second; the first in bold."""
     ax = ax or axes(height=2.4)
     for number, curve in enumerate(zip(*counts, strict=True)):
-        color, width, layer = (UNKNOWN_COLOR, 1, 1) if number else (KNOWN_COLOR, 2, 2)
-        ax.stairs(curve, baseline=None, color=color, linewidth=width, zorder=layer)
+        alpha, width = (0.7, 1) if number else (1, 2.5)
+        ax.stairs(curve, baseline=None, color=KNOWN_COLOR, alpha=alpha, linewidth=width)
     ax.axhline(k - 0.5, color=LOST, linestyle="--")
     ax.text(1.01, k - 0.5, "lost below", color=LOST, transform=ax.get_yaxis_transform())
     ax.set(xlabel="seconds", ylabel="fragments of a value", ylim=(0, None))

@@ -344,11 +344,11 @@ def test_only_the_previous_plot_stays_as_a_ghost(kind, monkeypatch):
 @pytest.mark.parametrize(
     ("draw", "name"),
     [
-        (lambda ax, a: ax.plot([a, a], color="0.7"), "Yellow"),
-        (lambda ax, a: ax.plot([a, a], "ko", alpha=0.4), "Yellow"),
-        (lambda ax, a: ax.stairs([a, a], color="#999999"), "Yellow"),
-        (lambda ax, a: ax.scatter([1], [a], color="silver"), "Yellow"),
-        (lambda ax, a: ax.bar([1, 2], [a, a], color=["0.8", "gold"]), "Pink"),
+        (lambda ax, a: ax.plot([a, a], color="0.7"), "Pink"),
+        (lambda ax, a: ax.plot([a, a], "ko", alpha=0.4), "Pink"),
+        (lambda ax, a: ax.stairs([a, a], color="#999999"), "Pink"),
+        (lambda ax, a: ax.scatter([1], [a], color="silver"), "Pink"),
+        (lambda ax, a: ax.bar([1, 2], [a, a], color=["0.8", "pink"]), "Tan"),
     ],
     ids=["line", "translucent black", "steps", "dots", "bars"],
 )
@@ -361,7 +361,8 @@ def test_the_ghost_has_a_color_that_the_plot_does_not_use(draw, name, monkeypatc
 
     ghost = shown[-1].axes[0].lines[-1]
     assert max(ghost.get_ydata()) == 2
-    assert ghost.get_c() == {"Yellow": "#e6c800", "Pink": "#f070d0"}[name]
+    assert ghost.get_c() == {"Pink": "#ffa3c4", "Tan": "#e0b884"}[name]
+    assert (ghost.get_linewidth(), ghost.get_fillstyle()) == (0.8, "none")
 
 
 @pytest.mark.slow
