@@ -9,7 +9,8 @@ Fingers count from 0, and one lookup fixes all that point to the same node. A ne
 takes its first contact as its successor until its lookup ends, and then stabilizes at
 once. A node that has lost all successors starts again from itself. The paper leaves
 storage to the application; here a value's key is its hash, and each holder stores its
-values again in rounds.
+values again in rounds. `lookup` may return a successor that has just died, where the
+paper's theorem has the closest living one; `get` and `put` then go on to the next.
 
 Left out: leaving gracefully (IV-E.4), virtual nodes, deleting surplus copies, merging
 rings after a partition, retransmission, and every limit and defense.
