@@ -15,7 +15,7 @@ from benchmarks.report import figure, line, run_benchmark
 from benchmarks.trees import ROOT, exported, output_in
 from benchmarks.waits import PARTS
 
-LAST_RELEASE = "840f9ec8"  # 2.2.0
+LAST_RELEASE = "a2de276f"  # 2.3.0
 MAX_RATIO = 1.4  # about halfway between an equal and a doubled cost
 CLEAR_RATIO = 1.2
 MIN_TURNS, MAX_TURNS = 2, 5
