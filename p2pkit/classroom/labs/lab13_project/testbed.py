@@ -62,6 +62,11 @@ def program_port(subject: Subject) -> int | None:
     return getattr(getattr(protocol, "inside", None), "port", None)
 
 
+def _transaction_of(entry: Entry) -> tuple[str, str]:
+    """Return what a query and its response have in common."""
+    return entry.peer, repr(fields_of(entry.data).get(b"t"))
+
+
 class KrpcJournal(Journal):
     """A journal that shows valid KRPC messages by their fields, and others as sent."""
 
@@ -292,20 +297,30 @@ class Testbed:
         if not command.key:
             during = [entry for entry in entries if entry.at_s <= command.until_s]
             return self.run.log_of(during, command)
-        # Lookups overlap. A query may also lack its key, or have it in another form.
         queries = [x for x in entries if x.way == "sent" and is_query(x.data)]
-        others = {other.key for other in self._commands.values()} - {b"", command.key}
-        own = [] if peer else [query for query in queries if command.key in query.data]
-        own = own or [x for x in queries if not any(key in x.data for key in others)]
-        asked = {(query.peer, repr(fields_of(query.data).get(b"t"))) for query in own}
+        own = self._queries_of(command, queries, is_any_form=bool(peer))
+        transactions = {*map(_transaction_of, own)}
         skipped = {*map(id, queries)} - {*map(id, own)}
         related = [
             entry
             for entry in entries
-            if id(entry) not in skipped
-            and (entry.peer, repr(fields_of(entry.data).get(b"t"))) in asked
+            if id(entry) not in skipped and _transaction_of(entry) in transactions
         ]
         return self.run.log_of(related, command)
+
+    def _queries_of(
+        self, command: Command, queries: list[Entry], *, is_any_form: bool
+    ) -> list[Entry]:
+        """Return the queries with a command's key, among those of overlapping lookups.
+
+        A wrong query may lack the key. So with `is_any_form`, or if none has the key,
+        return all that have no key of another command.
+        """
+        with_key = [query for query in queries if command.key in query.data]
+        if with_key and not is_any_form:
+            return with_key
+        others = {other.key for other in self._commands.values()} - {b"", command.key}
+        return [x for x in queries if not any(key in x.data for key in others)]
 
     def _record(self, record: Any) -> None:
         if not isinstance(record.event, Output):
