@@ -96,7 +96,7 @@ class Looks {
   // Of the ring around the caller, or around a node that gave the result.
   endColor(usual) {
     if (this.hasRouteFills) return usual;
-    return this.drawing.view.player.route.ringColor(usual, this.drawing.legend()) ?? this.inks.ink;
+    return this.drawing.ringColor(usual) ?? this.inks.ink;
   }
 
   // The rows of the route that is shown.

@@ -38,6 +38,7 @@ STEM_TIMEOUT_S = 60.0
 SOURCE = "source"
 STEM = "stem phase"
 FLUFF = "fluff phase"
+STARTER = "starts the fluff"
 UNAWARE = "not reached"
 SENDER = "sender"
 IDLE = "other relay"
@@ -120,7 +121,7 @@ def _draw_rumor(overview: Overview) -> dict[str, Look]:
             trail = Trail((event.sender, name), "", phase, dashed=phase == FLUFF)
             looks[name] = Look(phase, trails=[trail]) if event.sender else Look(SOURCE)
         if phase == FLUFF and not event.sender:
-            looks[name] = looks[name]._replace(badge="starts the fluff", rings=[FLUFF])
+            looks[name] = looks[name]._replace(badge=STARTER, rings=[STARTER])
     return {name: looks.get(name, Look(UNAWARE)) for name in overview.looks}
 
 
@@ -180,7 +181,13 @@ DESCRIPTIONS = {
         layout="force",
         drawing=Drawing(
             chart=Chart("Spread of the latest rumor"),
-            colors={SOURCE: "red", STEM: "green", FLUFF: "yellow", UNAWARE: "gray"},
+            colors={
+                SOURCE: "red",
+                STEM: "green",
+                FLUFF: "yellow",
+                STARTER: "cyan",
+                UNAWARE: "gray",
+            },
             edges={"view": "faint", "stem": "purple"},
             combine=_draw_rumor,
         ),

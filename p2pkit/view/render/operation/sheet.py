@@ -254,7 +254,10 @@ def disc(
 
 
 def symbol(x: float, y: float, radius: float, look: Look) -> str:
-    """Return the small shape for a message with a role."""
+    """Return the small shape for a message with a role, in the color of its arrow."""
+    if look == "useful":  # `disc` has the color of a node that such a message reached
+        circle = f'<circle cx="{x:.1f}" cy="{y:.1f}" r="{radius:.1f}"'
+        return f'{circle} fill="{ROLE_COLORS[look]}"/>'
     if look != "lost":
         return disc(x, y, radius, look)
     side = f"{1.6 * radius:.1f}"

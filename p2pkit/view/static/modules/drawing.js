@@ -16,6 +16,7 @@ const MAX_LETTERS = 9; // of a line inside a large node
 const LEGIBLE_PX = [12, 17, 22]; // the radius from which a node holds one line, two and three
 const MAX_SMALL_BADGE = 3; // letters that a node holds in place of its name
 const MAX_BADGES_BESIDE = 32; // more would bury the nodes and their names
+const NODE_MARKS = ["dot", "ring"]; // of the legend's rows that give a color to nodes
 const ROUTE_HUES = ["green", "red", "yellow"];
 const SPARE_HUES = ["pink", "cyan", "orange", "blue", "purple"];
 const PALE = { light: "#dfe3ea", dark: "#39424f" }; // a large gray node differs from the others in lightness too
@@ -35,6 +36,8 @@ export class Drawing {
     this.radius = 16;
     this.complete = [];
     this.cleared = new Set(); // the trails of a call that the reader has cleared, as text
+    this.marks = new Map(); // category -> its mark in the legend when it was last drawn
+    this.ringColors = new Map(); // the usual color of a ring at a route's end -> the one that replaces it
   }
 
   // Follows the scene and the selection; call it before drawing.
@@ -67,6 +70,7 @@ export class Drawing {
       ]);
     const before = framing();
     this.film = view.film;
+    if (isNewFilm) for (const remembered of [this.marks, this.ringColors]) remembered.clear();
     this.findComplete();
     this.isUnpainted ||= picture !== this.picture || current !== this.current;
     Object.assign(this, { picture, current });
@@ -186,6 +190,17 @@ export class Drawing {
     if (!player.route || !ROUTE_HUES.some((hue) => hues[hue] === color)) return color ?? looks.inks.ink;
     const spare = SPARE_HUES.map((hue) => hues[hue]).filter((hue) => !Object.values(colors).includes(hue));
     return spare[ROUTE_HUES.findIndex((hue) => hues[hue] === color) % spare.length] ?? looks.inks.ink;
+  }
+
+  // The color of a ring at an end of the route: its usual one, unless the protocol may give that to nodes.
+  // A ring that has had to give way keeps its new color, whatever the protocol draws later. Null if none is free.
+  ringColor(usual) {
+    const { route } = this.view.player, rows = this.legend();
+    const kept = this.ringColors.has(usual) ? this.ringColors.get(usual) : usual;
+    if (!rows.some(([mark, color]) => NODE_MARKS.includes(mark) && color === kept)) return kept;
+    const spare = route.spare_colors[usual].find((hue) => !rows.some(([, color]) => color === hue)) ?? null;
+    if (route.ends.some((name) => route.fills[name] === usual)) this.ringColors.set(usual, spare);
+    return spare;
   }
 
   // What a viewer sees in a node is also written on it, unless it is what the viewer sees in itself.
@@ -398,17 +413,23 @@ export class Drawing {
     const drawn = [...this.living ?? [], ...this.view.player.pictures.outcome?.looks ?? []];
     const has = (part, name) => drawn.some(([, look]) => look[part]?.some((one) => one[2] === name));
     const isFill = (name) => drawn.some(([, look]) => look.color === name);
-    const mark = (name) => {
+    const drawnAs = (name) => {
       if (isFill(name)) return "dot";
       if (has("trails", name)) return "line";
       if (drawn.some(([, look]) => look.rings?.includes(name))) return "ring";
       if (has("keys", name)) return "diamond";
       if (drawn.some(([, look]) => look.ranges?.some((range) => range[3] === name))) return "line range";
-      return drawn.some(([, look]) => look.cells?.includes(name)) && !this.viewer?.sees ? "square" : "dot";
+      if (drawn.some(([, look]) => look.cells?.includes(name))) return this.viewer?.sees ? "dot" : "square";
     };
+    // A category that comes and goes, such as a transfer, keeps its mark meanwhile.
+    const used = new Map(Object.keys(colors).map((name) => [name, drawnAs(name)]).filter(([, shape]) => shape));
+    for (const entry of used) this.marks.set(...entry);
+    const mark = (name) => this.marks.get(name) ?? "dot";
     // Where a route colors the nodes, a category that none has would claim one of its colors.
-    const isDrawn = (name) =>
-      mark(name) === "line" ? this.hasTrails : mark(name) !== "dot" || isFill(name) || !looks.hasRouteFills;
+    const isDrawn = (name) => {
+      if (mark(name) === "line" && !this.hasTrails) return false;
+      return !looks.hasRouteFills || isFill(name) || (used.has(name) && mark(name) !== "dot");
+    };
     const rows = Object.entries(colors).filter(([name]) => isDrawn(name)).slice(0, MAX_LEGEND_ROWS)
       .map(([name, color]) => [mark(name), mark(name) === "dot" ? this.fillOf(name) ?? color : color, name])
       .map(([shape, color, name]) => [shape, shape === "line" ? this.trailColor(name) : color, name]);

@@ -106,10 +106,8 @@ export class Figure {
       const node = scene.nodes.get(dataset.node);
       return keepsColors && node ? looks.fill(scene, node, settings) : null;
     };
-    const reached = this.all(FILLED_NODES), idle = this.all('[data-look="idle"]');
-    const taken = reached.map(fillOf), nodes = [...reached, ...idle];
     // A node that was not reached stays pale, rather than look like one that was.
-    const fills = [...taken, ...idle.map(fillOf).map((fill) => taken.includes(fill) ? null : fill)];
+    const nodes = this.all(FILLED_NODES), fills = nodes.map(fillOf);
     const rings = Object.keys(player.route.spare_colors).map((usual) => [usual, looks.endColor(usual)]);
     if (!hasChanged(this.svg, [fills, rings])) return;
     nodes.forEach((node, i) => {

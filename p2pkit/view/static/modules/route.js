@@ -5,7 +5,6 @@ const HOP_ROLES = { useful: "", wasted: "duplicate", other: "again", lost: "lost
 
 const MAX_BENT = 12; // arrows of one name up to which they leave their links, where others would hide them
 const IDLE_COLOR = { light: "#c5ccd6", dark: "#4a5566" };
-const NODE_MARKS = ["dot", "ring"]; // of the legend's rows that give a color to nodes
 
 export class Route {
   // With a `step`, it is the route while the call is under way, which has no result yet.
@@ -54,11 +53,5 @@ export class Route {
     const themed = (color) => (color === IDLE_COLOR.light && isDark ? IDLE_COLOR.dark : color);
     return this.fill_legend.map(([mark, color, text]) => [mark, themed(color), text])
       .filter(([, color]) => used.has(color));
-  }
-
-  // The color of a ring at an end: its usual one, unless the protocol's rows give that to nodes.
-  ringColor(usual, rows) {
-    if (!rows.some(([mark, color]) => NODE_MARKS.includes(mark) && color === usual)) return usual;
-    return this.spare_colors[usual].find((spare) => !rows.some(([, color]) => color === spare));
   }
 }
