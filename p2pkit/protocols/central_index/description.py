@@ -1,6 +1,6 @@
 """The central index: actions, scene and tables, see `core.description`."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from p2pkit.core import Finished
 from p2pkit.core.description import (
@@ -19,6 +19,7 @@ from p2pkit.core.description import (
 )
 from p2pkit.core.value_text import counted
 from p2pkit.protocols.central_index.node import CentralIndex
+from p2pkit.protocols.central_index.peer import Source
 from p2pkit.protocols.scripts import file_keyword, share, share_songs
 from p2pkit.protocols.useful import of_class
 
@@ -37,7 +38,14 @@ def search(node: Actor, words: str = "song") -> Script:
 
 def download(node: Actor, words: str = "birch") -> Script:
     """Search the index, then fetch the first hit directly from its owner."""
-    hits = [hit for hit in (yield node.search(words)) if hit.address != node.address]
+    hits = yield node.search(words)
+    own = [hit.name for hit in hits if hit.address == node.address]
+    if own and all(hit.name in own for hit in hits):
+        return f"{node} already has {own[0]!r}, and only asked the index."
+    return (yield from _fetch(node, words, [x for x in hits if x.name not in own]))
+
+
+def _fetch(node: Actor, words: str, hits: Sequence[Source]) -> Script:
     expect(hits, f"the index lists no other node with a file that matches {words!r}")
     data = yield node.fetch(hits[0])
     expect(len(data) == hits[0].size_bytes, f"{node} received a truncated file")
@@ -49,7 +57,9 @@ def _download(stage: Stage) -> Script:
     peers = [peer for peer in stage.alive if peer.index]
     node = stage.pick(peers)
     owner = stage.pick(peer for peer in peers if peer.index != node.index)
-    return (yield from download(node, file_keyword(owner)))
+    words = file_keyword(owner)
+    hits = [hit for hit in (yield node.search(words)) if hit.address != node.address]
+    return (yield from _fetch(node, words, hits))
 
 
 def _look(node: CentralIndex) -> Look:

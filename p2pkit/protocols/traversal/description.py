@@ -34,6 +34,7 @@ from p2pkit.core.description import (
     Trail,
     _ArrowNames,
     _Sent,
+    expect,
 )
 from p2pkit.protocols.placement import line_up
 from p2pkit.protocols.registry import find_description, tables_of
@@ -146,6 +147,7 @@ def call(node: Actor, peer: Actor | None = None) -> Script:
     peer = peer or stage.pick(
         other for other in stage.alive if other.index != node.index
     )
+    expect(peer.index != node.index, f"{node} cannot call itself: choose another peer")
     was_open = yield node.apply(_has_open_path, peer.address)
     yield node.ring(peer.address)
     way = yield node.apply(_way_to, peer.address)
@@ -217,7 +219,8 @@ def _look(node: TraversalWrapper) -> Look:
         return look(phone) if look else Look()
     calls = []
     for peer, at_s in phone.called.items():
-        if (path := layer.paths.by_peer.get(peer)) is None or path.heard_s == -inf:
+        path = layer.paths.by_peer.get(peer)
+        if peer == me or path is None or path.heard_s == -inf:
             continue
         to, by_our_relay = path.route
         via = [layer.relay.server if by_our_relay else to] * path.is_relayed

@@ -49,6 +49,8 @@ TRACKER = "tracker"
 def download(node: Actor) -> Script:
     """Download the swarm's torrent; another node seeds a sample if there is none."""
     stage = node.stage
+    if (yield node.apply(_has_all_pieces)):
+        return f"{node} already has the whole file."
     links = yield [peer.apply(_magnet) for peer in stage.alive]
     if not (link := next(filter(None, links), None)):
         seeder = stage.pick(peer for peer in stage.alive if peer.index != node.index)
@@ -84,6 +86,10 @@ def _magnet(node: BitTorrent) -> str:
 def _join(node: BitTorrent, link: str) -> None:
     if node.metadata is None:
         node.fetch(link)
+
+
+def _has_all_pieces(node: BitTorrent) -> bool:
+    return node.exchange is not None and not node.exchange.content.missing
 
 
 def _completion(node: BitTorrent) -> Operation[int]:
@@ -145,8 +151,7 @@ def _keep_downloading(stage: Stage) -> Script:
 def _look(node: BitTorrent) -> Look:
     if node.config.choking == "free-rider":  # it never seeds
         return Look(FREE_RIDER)
-    is_seeder = node.exchange and not node.exchange.content.missing
-    return Look(SEEDER if is_seeder else LEECHER)
+    return Look(SEEDER if _has_all_pieces(node) else LEECHER)
 
 
 def _tables(node: BitTorrent) -> Iterator[PanelTable]:

@@ -24,6 +24,7 @@ from p2pkit.core.description import (
 )
 from p2pkit.core.value_text import counted
 from p2pkit.protocols.useful import of_class
+from p2pkit.systems.edonkey.protocol.files import Ed2kLink
 from p2pkit.systems.edonkey.protocol.node import Edonkey
 from p2pkit.systems.edonkey.protocol.server import Ed2kServer
 
@@ -66,12 +67,19 @@ def search(node: Actor, words: str = "song") -> Script:
 def download(node: Actor, words: str = "birch") -> Script:
     """Download a file with these words in its name by its link, from all sources."""
     others = [peer for peer in node.stage.alive if peer.index not in (0, node.index)]
-    shared = yield [peer.apply(_links_with, words) for peer in others]
+    shared = yield [peer.apply(_links_with, words) for peer in (*others, node)]
     links = [link for own in shared for link in own]
     expect(links, f"no other peer shares a file that matches {words!r}")
     name, link = links[0]
+    if (yield node.apply(_has_whole, link)):
+        return f"{node} already has {name!r}: download it at another peer."
     data = yield node.download(link)
     return f"{node} has verified all {len(data):,} bytes of {name!r}."
+
+
+def _has_whole(node: Edonkey, link: str) -> bool:
+    file = node.files.get(Ed2kLink.parse(link).hash)
+    return file is not None and file.is_complete
 
 
 def _links_with(node: Edonkey, words: str) -> list[tuple[str, str]]:
