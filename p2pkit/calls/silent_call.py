@@ -32,11 +32,11 @@ class SilentCall:
 
     @cached_property
     def _outcome(self) -> str:
-        name_of = self._run.frame_builder.names.of_address
+        names = self._run.frame_builder.names
         if error := self.operation.error:
-            return f"failed ({main_clause(error_text(error, name_of))})"
+            return f"failed ({main_clause(error_text(error, names.of_address))})"
         id_bits = getattr(self._run.task.config, "id_bits", 160)
-        return f"returned {result_text(self.operation.result, name_of, id_bits)}"
+        return f"returned {result_text(self.operation.result, names, id_bits)}"
 
     @cached_property
     def _note(self) -> str:

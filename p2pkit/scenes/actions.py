@@ -13,6 +13,7 @@ from p2pkit.core import LocalProtocolError, Protocol, brief
 from p2pkit.core.context import public_methods
 from p2pkit.core.description import Actor, Call, Description, Script, Stage
 from p2pkit.introspection import type_hints
+from p2pkit.protocols.wording import brief_with_names
 
 TYPES: dict[Any, str] = {
     str: "text", bytes: "text", int: "integer", float: "number", bool: "boolean",
@@ -159,7 +160,10 @@ def _action(
 
     def call_method(node: Actor, /, **values: Any) -> Script:
         result = yield Call(node.index, name, (), values)
-        return f"{node} ran {name}" + ("." if result is None else f": {brief(result)}")
+        if result is None:
+            return f"{node} ran {name}."
+        names = {seat.address: seat.name for seat in node.stage.seats}
+        return f"{node} ran {name}: {brief_with_names(result, names.get)}"
 
     first_line = (inspect.getdoc(function) or "").partition("\n")[0]
     if isinstance(declared, str):
