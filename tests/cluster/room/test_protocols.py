@@ -248,3 +248,21 @@ def test_a_guests_rumor_is_told_by_its_text():
             sentence = final_report(room).summary.sentence
 
     assert "“no exam” took" in sentence
+
+
+class Teller(Writer):
+    async def ask(self):
+        self.write()
+        await self.sleep(0.05)
+
+
+@pytest.mark.parametrize(("verb", "has_result"), [("write", False), ("ask", True)])
+def test_a_guest_returns_nothing_only_if_she_has_waited(verb, has_result):
+    with hall_of(Teller, 2) as hall:
+        (ada,) = hall.fill(Teller)
+        room = hall.room.wait_ready()
+        with room.frames():
+            for node in ada, room["Ada"], room[1]:
+                getattr(node, verb)()
+                sentence = final_report(room).summary.sentence
+                assert ("it returned nothing" in sentence) == has_result, sentence
