@@ -10,7 +10,7 @@ from p2pkit import watch
 from p2pkit.protocols.registry import PROTOCOLS
 from p2pkit.scenes.director import director
 from p2pkit.scenes.start import SCENES, start_scene
-from tests.systems.page_user import PageUser
+from tests.systems.page_user import PageUser, using_page
 from tests.systems.scene_user import User
 
 pytestmark = [pytest.mark.browser, pytest.mark.slow]
@@ -77,11 +77,14 @@ STROKES = """(view, name) => {
             .map(([, , radius, color]) => [color, radius]),
         ring: player.route && view.looks.endColor(player.route.fills[name]),
         ink: view.looks.inks.ink,
-        trails: trails.map(([, , category]) => drawing.trailColor(category)),
-        arrows: player.route?.arrows.map((arrow) => player.color(arrow)) ?? [],
+        trails: trails.map(([, , name]) => [drawing.trailColor(name), name]),
+        arrows: player.route?.arrows.map((x) => [player.color(x), x.name]) ?? [],
     };
 }"""
 """Selects a node, and returns what is then painted of its links and around it."""
+
+FILLS = """(view, selector) => [...view.figure.element.querySelectorAll(selector)]
+    .map((circle) => circle.getAttribute("fill"))"""
 
 CALL_MARKS = {"caller": "caller", "result": "gave the result"}
 """The legend's words for the looks of the figure's nodes that have a ring."""
@@ -147,7 +150,9 @@ def check_selected_caller(strokes):
     radii = dict(strokes["radii"])
     if strokes["ring"] != strokes["ink"]:
         assert radii[strokes["ink"]] >= radii[strokes["ring"]] + 3, strokes
-    assert not set(strokes["trails"]) & set(strokes["arrows"])
+    for color, category in strokes["trails"]:
+        # An arrow that is named after a trail's category means the same.
+        assert {name for own, name in strokes["arrows"] if own == color} <= {category}
 
 
 @pytest.mark.parametrize(
@@ -184,3 +189,44 @@ def test_a_node_has_the_color_of_its_state(demo, visitor, tmp_path):
     assert drawn["summary"]
     if drawn["caller"]:
         assert re.search(r"n\d+", drawn["summary"])[0] == drawn["caller"]
+
+
+@pytest.mark.parametrize(
+    ("demo", "before_s"),
+    [
+        ("edonkey", 5),
+        pytest.param("edonkey", 0, marks=pytest.mark.thorough),
+        pytest.param("central-index", 5, marks=pytest.mark.thorough),
+    ],
+)
+def test_rings_keep_their_colors_during_the_workload(demo, before_s, visitor, tmp_path):
+    with using_page(demo, "virtual", visitor, tmp_path) as user:
+        user.wait(before_s)
+        user.act("download", "n10", words="birch")
+        rings = set()
+        for _ in range(8):
+            user.wait(0.4)
+            user.see_present()
+            drawn = visitor.evaluate(DRAWN)
+            check_colors(drawn)
+            check_figure(drawn)
+            colors = {row["text"]: row["color"] for row in drawn["rows"]}
+            rings.add((colors["caller"], colors["gave the result"]))
+        unreached = visitor.evaluate(FILLS, '[data-look="idle"] circle')
+
+    assert len(rings) == 1
+    assert len(unreached) > 5
+    assert len(set(unreached)) == 1
+
+
+def test_dandelions_ring_and_copies_are_in_the_legend(visitor, tmp_path):
+    with using_page("dandelion", "virtual", visitor, tmp_path) as user:
+        user.wait(5)
+        user.act("publish", "n10", text="birch")
+        rows = visitor.evaluate(DRAWN)["rows"]
+        fills = visitor.evaluate(FILLS, ":not([data-node]) > circle")
+
+    marks = {row["text"]: row["mark"] for row in rows}
+    assert marks["starts the fluff"] == "ring"
+    assert fills
+    assert set(fills) <= {row["color"] for row in rows}

@@ -70,7 +70,10 @@ export class Drawing {
       ]);
     const before = framing();
     this.film = view.film;
-    if (isNewFilm) for (const remembered of [this.marks, this.ringColors]) remembered.clear();
+    if (isNewFilm) {
+      this.marks.clear();
+      this.ringColors.clear();
+    }
     this.findComplete();
     this.isUnpainted ||= picture !== this.picture || current !== this.current;
     Object.assign(this, { picture, current });
