@@ -6,7 +6,7 @@ from operator import is_
 
 from msgspec.structs import replace
 
-from p2pkit.classroom.labs.check import ESSENTIAL_SUFFIX, Case, Check, Judge
+from p2pkit.classroom.labs.check import ESSENTIAL_SUFFIX, NOT_TESTED, Case, Check, Judge
 from p2pkit.harness import Finding, Subject, Verdict
 from p2pkit.harness.scenarios.comparison import Call, compare_calls
 from p2pkit.harness.scenarios.findings import NO_ERROR
@@ -14,9 +14,6 @@ from p2pkit.harness.scenarios.findings import NO_ERROR
 SOCKETS_ADVICE = "on sockets too, time and randomness come only from `self.ctx`"
 
 BOOL_ADVICE = "it returns `True` or `False` in every case, and no other value"
-
-NOT_TESTED = "not tested"
-"""The `expected` text of a finding from `only_if`, whose `measured` is the reason."""
 
 
 def only_if(condition: object, reason: str, finding: Finding) -> Finding:

@@ -9,9 +9,8 @@ from functools import wraps
 
 from msgspec.structs import replace
 
-from p2pkit.classroom.labs._advice import NOT_TESTED
 from p2pkit.classroom.labs._deadlines import is_on_schedule, wait_longer
-from p2pkit.classroom.labs.check import Case, Judge
+from p2pkit.classroom.labs.check import NOT_TESTED, Case, Judge
 from p2pkit.harness import Finding, OneNode, Subject, Verdict, ask
 from p2pkit.harness.scenarios.mock_neighbors import Sent
 

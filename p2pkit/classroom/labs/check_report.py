@@ -8,8 +8,7 @@ from dataclasses import dataclass
 from html import escape
 from typing import Any
 
-from p2pkit.classroom.labs._advice import NOT_TESTED
-from p2pkit.classroom.labs.check import Check
+from p2pkit.classroom.labs.check import NOT_TESTED, Check, is_untested
 from p2pkit.core import LabError
 from p2pkit.core.libraries import load
 from p2pkit.harness import Chart, Exchange, Finding, Overlay, Picture, Verdict
@@ -210,14 +209,14 @@ def _outcome(finding: Finding) -> str:
 
 
 def _mark(finding: Finding) -> str:
-    if finding.expected == NOT_TESTED:
+    if is_untested(finding):
         return "open"
     return "yes" if finding.holds else "part" if finding.share > 0 else "no"
 
 
 def _details(finding: Finding) -> Iterator[tuple[str, str]]:
     """Yield what was observed first, and the rule last."""
-    if finding.expected == NOT_TESTED:
+    if is_untested(finding):
         yield "reason", finding.measured
         return
     if finding.measured and not (

@@ -17,7 +17,14 @@ from p2pkit.classroom.grading.results import (
     Result,
     VisibleRun,
 )
-from p2pkit.classroom.labs.check import GENERIC_TICKET, Case, Check, earned
+from p2pkit.classroom.labs.check import (
+    GENERIC_TICKET,
+    NOT_TESTED,
+    Case,
+    Check,
+    earned,
+    is_untested,
+)
 from p2pkit.classroom.labs.check_report import (
     HINT_LABEL,
     svg_of,
@@ -303,7 +310,10 @@ def _hidden_html(case: CaseResult, other_settings: Sequence[str]) -> str:
         hint = "" if failure.expected == NO_ERROR else failure.hint
         hint = hint and f"<br><small>{HINT_LABEL}: {text_html(hint)}</small>"
         claim = text_html(failure.claim)
-        parts.append(f"<p>&#10007; {failure.share:.0%} met: {claim}{hint}</p>")
+        outcome = f"&#10007; {failure.share:.0%} met"
+        if is_untested(failure):
+            outcome = f"? {NOT_TESTED}"
+        parts.append(f"<p>{outcome}: {claim}{hint}</p>")
     return "\n".join(parts)
 
 

@@ -9,9 +9,10 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from p2pkit.classroom.labs._advice import NOT_TESTED, builds_on
+from p2pkit.classroom.labs._advice import builds_on
 from p2pkit.classroom.labs._runs import also_visible, verdict_on
 from p2pkit.classroom.labs.check import (
+    NOT_TESTED,
     Case,
     Judge,
     check,

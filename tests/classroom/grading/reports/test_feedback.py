@@ -12,6 +12,7 @@ from p2pkit.classroom.grading.reports.feedback import (
     summary,
 )
 from p2pkit.classroom.grading.results import CaseResult, CheckResult, Record, Result
+from p2pkit.classroom.labs._advice import only_if
 from p2pkit.classroom.labs.check import Check, skip_verdict
 from p2pkit.classroom.labs.lab import Lab, find
 from p2pkit.harness import Chart, Curve, Finding, Overlay, Verdict, apart
@@ -70,6 +71,19 @@ def test_names_the_settings_of_a_failed_hidden_case_but_not_its_data() -> None:
     assert "sesame" not in text
     assert "8461" not in text
     assert "seed =" not in text
+
+
+def test_an_untested_rule_is_not_reported_as_failed() -> None:
+    untested = only_if(False, SECRET, Finding("it stops", 1.0))
+    check = graded("3.1", PASSED, Verdict((untested, *FAILED.findings)))
+
+    text = text_on(find("lab8_swarm"), check)
+
+    assert check.failures == ["not met: it rewards", "not tested: it stops"]
+    assert "? not tested: it stops" in text
+    assert "0% met: it rewards" in text
+    assert "met: it stops" not in text
+    assert SECRET not in text
 
 
 def test_hidden_values_of_a_teachers_lab_stay_hidden() -> None:
