@@ -149,8 +149,7 @@ def test_an_invalid_query_is_shown_as_it_was_sent():
     text = repr(report(LAB13, "2.1", ("node", "[204, ", "[203, ")))
 
     assert "Unanswerable" not in text
-    assert "n0 <- n5: Datagram(data=b'd1:ad2:id20:" in text
-    assert "1:q4:vote" in text
+    assert "your node <- 127.13.5.1:6881: vote(t=b'0001', id=" in text
 
 
 def test_a_steered_run_is_not_said_to_be_in_real_time():
