@@ -13,6 +13,7 @@ from p2pkit.classroom.labs._deadlines import is_on_schedule, wait_longer
 from p2pkit.classroom.labs.check import NOT_TESTED, Case, Judge
 from p2pkit.harness import Finding, OneNode, Subject, Verdict, ask
 from p2pkit.harness.scenarios.mock_neighbors import Sent
+from p2pkit.harness.scenarios.student_errors import CheckStopped
 
 WRONG_PACE = "the check can judge this only once your wait has the right length"
 
@@ -137,7 +138,12 @@ def needs_pace(
     def decorate(judge: Judge) -> Judge:
         @wraps(judge)
         def paced(subject: Subject, case: Case) -> Verdict:
-            verdict = judge(subject, case)
+            try:
+                verdict = judge(subject, case)
+            except CheckStopped:  # a wrong wait can make the messages never end
+                if (pace := pace_of(subject, case)).holds:
+                    raise
+                return Verdict((pace,), case.seed)
             if verdict.passed or (pace := pace_of(subject, case)).holds:
                 return verdict
             findings = (excused(pace, finding) for finding in verdict.findings)

@@ -115,6 +115,40 @@ def test_a_monger_that_counts_timeouts_is_blamed_for_one_rule(check_id, claim):
     assert text.count("not met") == 1
 
 
+TIMEOUT = "monger", "peer, self.known[rumor])", "peer, self.known[rumor], 0.01)"
+PAUSE = "monger", "replies += 1", "replies += 1; await self.next_round()"
+GROWING = "swim", "after(wait_s,", "after(wait_s * (1 + news.incarnation),"
+NO_FLOOD = "thrifty", "self.tell([station])", "pass"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("slug", "check_id", "edit", "measured"),
+    [
+        ("lab1_gossip", "2.2", TIMEOUT, "it waited 0.01 s for a Known"),
+        ("lab1_gossip", "2.4", TIMEOUT, "it waited 0.01 s for a Known"),
+        ("lab1_gossip", "2.2", PAUSE, "after a Known, its copies were 0.4 s apart"),
+        ("lab5_failure_detection", "3.2", GROWING, "declared dead after 24 s"),
+        ("lab6_bandwidth", "5.1", NO_FLOOD, "and then sent nothing for 0.98 s"),
+    ],
+)
+def test_a_wait_that_shows_only_at_times_is_one_finding(slug, check_id, edit, measured):
+    text = repr(report_on(slug, check_id, edit))
+
+    assert measured in text
+    assert text.count("not met") == 1
+
+
+@pytest.mark.slow
+def test_a_node_without_digests_is_not_blamed_for_their_recipients():
+    edit = "repair", "[peer] =", "if not self.known: return\n        [peer] ="
+
+    text = repr(report_on("lab1_gossip", "3.1", edit))
+
+    assert "not met: a node without rumors sends digests too" in text
+    assert "random peers" not in text
+
+
 @pytest.mark.slow
 def test_the_log_of_an_early_death_has_the_members_that_the_finding_names():
     # Only members that never sent a beat die early, so the wait itself is right.

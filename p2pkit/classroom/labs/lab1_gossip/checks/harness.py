@@ -81,16 +81,12 @@ def check_draws(
     case: Case,
     claim: str,
     recipients: Callable[[OneNode], list[Address]],
-    advice_if_silent: str = "",
 ) -> Finding:
     """Check that a node draws each neighbor, and another node in another order."""
     seeds = seeds_of(case.seed, 2)
     node, other = (OneNode(protocol, config_of(case), NEIGHBORS, x) for x in seeds)
     drawn = recipients(node)
     is_fixed = all(a == b for a, b in zip(drawn, recipients(other), strict=False))
-    if advice_if_silent and not drawn:
-        finding = ask(claim, False, "one in each period", "none", advice_if_silent)
-        return seen_in(node, finding)
     finding = ask(
         claim,
         len(set(drawn)) == NEIGHBORS and not is_fixed,

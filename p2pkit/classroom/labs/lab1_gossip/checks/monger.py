@@ -1,8 +1,7 @@
 """Checks 2.1 to 2.4: rumor mongering."""
 
 from collections.abc import Callable
-from itertools import pairwise
-from statistics import fmean, median
+from statistics import fmean
 
 from p2pkit.classroom.labs._advice import builds_on, only_if
 from p2pkit.classroom.labs._deadlines import wait_longer
@@ -11,9 +10,7 @@ from p2pkit.classroom.labs._pace import (
     excused,
     needs_pace,
     seconds,
-    timed,
     times_of,
-    watch_until,
 )
 from p2pkit.classroom.labs._runs import also_visible, play_each, verdict_on
 from p2pkit.classroom.labs.check import Case, check, deduction
@@ -33,6 +30,11 @@ from p2pkit.classroom.labs.lab1_gossip.checks.harness import (
     next_recipient,
     rumors_in,
     run_rounds,
+)
+from p2pkit.classroom.labs.lab1_gossip.checks.waits import (
+    time_rounds,
+    time_waits,
+    usual_gap_s,
 )
 from p2pkit.classroom.labs.lab1_gossip.runs import informed, margin_for, spread_overlay
 from p2pkit.classroom.labs.lab1_gossip.wire import (
@@ -69,37 +71,12 @@ LONG_ROUND_S = 0.6
 GiveKnown = Callable[[OneNode, Case, int], None]
 
 ONLY_IN_ROUNDS = "it sends only in rounds, also if they are longer and peers reply"
-PACE = "a hot rumor is sent once per round"
-PACE_RULE = (
-    "each copy waits for `self.next_round()`, and the wait for a reply ends before the "
-    "next round"
-)
-MAX_DRIFT = 0.04  # of a round: in twelve rounds, more would change the number of copies
 UNKNOWN_RUMOR = "a Known for an unknown rumor is ignored"
 
 QUIET_S = 2.0
 """Ten rounds without a message: the rumor has stopped spreading."""
 
 COST_BANDS = Bands(((1.15, 1.0), (1.5, 0.6), (2.0, 0.3)), floor=0.5)
-
-
-def _time_rounds(subject: Subject, case: Case) -> Finding:
-    """Time the copies of a rumor that no peer answers, however slow they are."""
-    config = Config.of(config_of(case), k=100)
-    node = OneNode(subject.protocol("Monger", SPEC), config, NEIGHBORS, case.seed)
-    node.hear(0, Tell(RUMOR))
-    watch_until(node, lambda: len(times_of(node, Tell)) >= ROUNDS, config.round_s)
-    # The first copy may have left at once, which is another mistake.
-    gap_s = _usual_gap_s(times_of(node, Tell)[1:], config.round_s)
-    is_right = abs(gap_s / config.round_s - 1) <= MAX_DRIFT
-    what = "with no reply, its copies were {} apart"
-    return seen_in(node, timed(PACE, is_right, what, gap_s, config.round_s, PACE_RULE))
-
-
-def _usual_gap_s(times_s: list[float], default_s: float) -> float:
-    """Return the median time between the moments at which a node sent something."""
-    gaps_s = [later - earlier for earlier, later in pairwise(sorted(set(times_s)))]
-    return median(gaps_s or [default_s])
 
 
 @check(
@@ -121,7 +98,7 @@ def sends_each_round(subject: Subject, case: Case) -> Verdict:
         2.0,
         holds=len(rounds) == len(tells) == ROUNDS,
     )
-    pace = regular if regular.holds else _time_rounds(subject, case)
+    pace = regular if regular.holds else time_rounds(subject, case)
     drawn = _check_random_peers(subject, case, tells)
     claim = "only the sender of a duplicate gets Known"
     if any(packet.message == known for packet in at_once):
@@ -172,7 +149,7 @@ def stops_after_k_known(subject: Subject, case: Case) -> Verdict:
     # An answer with callbacks counts every Known, even if its rounds have stopped.
     unasked = _check_cooling(subject, case, _send_known)
     verdict = unasked if unasked.share > asked.share else asked
-    if verdict.passed or (pace := _time_rounds(subject, case)).holds:
+    if verdict.passed or (pace := time_waits(subject, case)).holds:
         return verdict
     # Replies that miss their copies can make any of these fail or hold.
     findings = (at_pace(pace, x) for x in verdict.findings if x.weight)
@@ -230,7 +207,7 @@ def _check_cooling(subject: Subject, case: Case, give_known: GiveKnown) -> Verdi
     "2.3", "Monger's residue is what theory predicts", points=8,
     kind="simulated", names=("Monger",), needs=("2.1", "2.2"), runs=20,
 )  # fmt: skip
-@needs_pace(_time_rounds)
+@needs_pace(time_waits)
 @also_visible("with a k of 2", nodes=60, k=2, runs=3)
 def residue_matches_theory(subject: Subject, case: Case) -> Verdict:
     runs = play_each(
@@ -268,7 +245,7 @@ def residue_matches_theory(subject: Subject, case: Case) -> Verdict:
     "2.4", "Monger takes no more messages than it must", points=8, kind="cost",
     names=("Monger",), needs=("2.1",), runs=8,
 )  # fmt: skip
-@needs_pace(_time_rounds)
+@needs_pace(time_waits)
 @also_visible("with a k of 3", k=3, runs=2)
 def monger_message_cost(subject: Subject, case: Case) -> Verdict:
     runs = play_each(
@@ -355,7 +332,7 @@ def _check_longer_rounds(subject: Subject, case: Case) -> Finding:
         for tell in wait_longer(node, LONG_ROUND_S / STEPS_PER_ROUND):
             reaction = node.hear(tell.to, Known(rumor_id(RUMOR)))
             copies += len(rumors_in([tell, *reaction]))
-    gap_s = _usual_gap_s(times_of(node, Tell), 0.0)
+    gap_s = usual_gap_s(times_of(node, Tell), 0.0)
     finding = ask(
         ONLY_IN_ROUNDS,
         copies <= ROUNDS + 1,  # a round may fall on each end

@@ -144,8 +144,12 @@ def _check_digest_recipients(subject: Subject, case: Case) -> Finding:
 
     repair = subject.protocol("Repair", SPEC)
     claim = "the digests go to random peers"
+    drawn = check_draws(repair, case, claim, recipients)
+    if drawn.holds or recipients(node := new_node(subject, "Repair", case)):
+        return deduction(drawn)
+    claim = "a node without rumors sends digests too"
     advice = "send a digest also while you hold no rumor"
-    return deduction(check_draws(repair, case, claim, recipients, advice))
+    return seen_in(node, ask(claim, False, "one in each period", "none", advice))
 
 
 def _check_large_difference(subject: Subject, case: Case) -> Finding:

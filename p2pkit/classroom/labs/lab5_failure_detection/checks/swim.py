@@ -13,7 +13,7 @@ from p2pkit.classroom.labs._advice import (
     true_or_false,
 )
 from p2pkit.classroom.labs._deadlines import deductions
-from p2pkit.classroom.labs._pace import excused, timed, watch_until
+from p2pkit.classroom.labs._pace import excused, seconds, timed, watch_until
 from p2pkit.classroom.labs._runs import also_visible
 from p2pkit.classroom.labs.check import ROUNDING, Case, check, deduction, essential
 from p2pkit.classroom.labs.evidence import seen_in
@@ -281,11 +281,18 @@ def _check_newer_suspicion(swim: type[Any], case: Case) -> list[Finding]:
     )
     spread = seen_in(node, spread)
     latest_s = config.suspicion_s + 2 * config.period_s
+    is_in_time = suspect in harness.wait_for_deaths(latest_s)
+    watch_until(node, lambda: suspect in harness.down, config.period_s)
+    down_s = (x.at_s for x in node.ctx.log if x.value == wire.Down(suspect))
+    outcome = next(
+        (f"was declared dead after {seconds(at_s)}" for at_s in down_s),
+        f"was not dead within {seconds(node.ctx.now_s)}",
+    )
     dies = ask(
-        "a suspicion that overrides another one ends in a death too",
-        suspect in harness.wait_for_deaths(latest_s),
+        "a suspicion that overrides another one ends in a death after suspicion_s too",
+        is_in_time,
         f"the death of neighbor 1 after {config.suspicion_s:g} s",
-        f"after suspect 0 and suspect 1, it was not dead within {latest_s:g} s",
+        f"after suspect 0 and suspect 1, it {outcome}",
         "every accepted suspicion stands for `self.config.suspicion_s`",
     )
     return [in_turn(spread, seen_in(node, dies))]

@@ -16,7 +16,7 @@ from p2pkit.classroom.labs._runs import (
     verdict_on,
 )
 from p2pkit.classroom.labs.check import ROUNDING, Case, check, deduction, essential
-from p2pkit.classroom.labs.evidence import seen_among, worst
+from p2pkit.classroom.labs.evidence import seen_among, seen_in, worst
 from p2pkit.classroom.labs.lab6_bandwidth.wire import (
     HEADER_BYTES,
     SPEC,
@@ -56,6 +56,8 @@ CHANGES = 20
 DEADLINE_S = 1.0
 """Deadline for a new value to reach all stations without packet loss. Forwarding at
 once takes about 30 ms; forwarding once per period takes several periods."""
+
+LATENCY_S = 0.01
 
 COST_BANDS = Bands(((1.1, 1.0), (1.4, 0.6), (2.5, 0.3)), floor=0.3)
 
@@ -99,9 +101,12 @@ def delivers_values(subject: Subject, case: Case) -> Verdict:
         f"{late.count(False):,} of {len(late):,}",
         "forward an update at once to all neighbors except the sender",
     )
+    is_soon = _with_late_value(is_soon, runs, DEADLINE_S)
+    if is_soon.holds:  # but perhaps only because a digest came just in time
+        is_soon = _check_quiet_neighbors(subject, case, is_soon)
     findings = (
         _with_late_value(reaches, runs),
-        _with_late_value(is_soon, runs, DEADLINE_S),
+        is_soon,
         ask(
             "holds(station) is the newest value at every station",
             bool(arrived) and all(honest),
@@ -179,6 +184,28 @@ def _with_late_value(
     until_s = inf if delay_s is None else at_s + delay_s + ROUNDING
     entries = (x for x in run.journal.entries if x.node == name and x.at_s <= until_s)
     return seen_among(run, finding, entries)
+
+
+def _check_quiet_neighbors(subject: Subject, case: Case, is_soon: Finding) -> Finding:
+    """Return `is_soon`; as failed if a new value waits for the next period.
+
+    The station measures just after its own digest, and no neighbor sends it one.
+    """
+    node = OneNode(subject.protocol("Thrifty", SPEC), Config(), 3, case.seed)
+    while not node.wait(LATENCY_S) and node.ctx.now_s < Config().period_s:
+        pass
+    measured_s = node.ctx.now_s
+    node.ask("measure", 0, b"9 knots")
+    node.wait(DEADLINE_S - 2 * LATENCY_S)
+    if any(x.kind == "sent" and x.at_s >= measured_s for x in node.ctx.log):
+        return is_soon
+    measured = (
+        f"it measured at T={measured_s:.3f}, and then sent nothing for "
+        f"{seconds(node.ctx.now_s - measured_s)}"
+    )
+    expected = "a message in time, also if no neighbor asks"
+    failed = replace(is_soon, share=0.0, expected=expected, measured=measured)
+    return seen_in(node, failed)
 
 
 def _check_later_values(subject: Subject, case: Case) -> Finding:
@@ -260,7 +287,7 @@ def expected_bytes(case: Case) -> float:
 @also_visible("with more loss", nodes=20, loss=0.3)
 def survives_loss(subject: Subject, case: Case) -> Verdict:
     thrifty = subject.protocol("Thrifty", SPEC)
-    link = Link(latency=Constant(0.01), loss=case["loss"])
+    link = Link(latency=Constant(LATENCY_S), loss=case["loss"])
 
     def play(seed: int) -> Run:
         scenario = scenario_of(case, seed).but(link=link, lasts_s=LAST_S + LOSSY_S)
