@@ -6,6 +6,7 @@ Turns the grader's ``grades.json`` into tables for the instructor's notebook.
 from collections import Counter, defaultdict
 from collections.abc import Sequence
 from contextlib import suppress
+from itertools import filterfalse
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -19,6 +20,7 @@ from p2pkit.classroom.grading.submissions import finding
 from p2pkit.classroom.lab_files import Course, export, module_text
 from p2pkit.classroom.lab_files.verify import read_wrong
 from p2pkit.classroom.labs import find
+from p2pkit.classroom.labs.check import is_untested
 from p2pkit.core import LabError
 from p2pkit.runtime.files import user_path
 
@@ -166,7 +168,8 @@ def _failures(result: Result) -> list[tuple[str, str]]:
             continue
         verdicts = [case.verdict for case in check.cases]
         findings = [finding for verdict in verdicts for finding in verdict.findings]
-        claims = [finding.claim for finding in findings if not finding.holds]
+        judged = filterfalse(is_untested, findings)
+        claims = [finding.claim for finding in judged if not finding.holds]
         reasons = filter(None, (verdict.stopped for verdict in verdicts))
         stopped = [f"not examined: {reason}" for reason in reasons]
         whats = claims or stopped or [check.sentence]

@@ -14,9 +14,10 @@ from p2pkit.classroom.grading.results import (
 )
 from p2pkit.classroom.lab_files.similarity import similar
 from p2pkit.classroom.labs import find
+from p2pkit.classroom.labs._advice import only_if
 from p2pkit.classroom.labs.lab import GENERIC_TICKET
 from p2pkit.core import LabError
-from p2pkit.harness import LocalSubject
+from p2pkit.harness import Finding, LocalSubject, Verdict
 
 ROOT = Path(__file__).parents[3]
 
@@ -148,3 +149,12 @@ def test_similarity_ignores_code_common_to_most_of_the_class() -> None:
 
 def test_similarity_skips_invalid_python() -> None:
     assert similar({"ada": "def (((", "bob": "def ((("}) == []
+
+
+def test_an_untested_rule_is_no_common_failure():
+    untested = only_if(False, "its pace is wrong", Finding("it stops", 1.0))
+    case = CaseResult(False, 1, {}, Verdict((untested, Finding("it waits", 0.0))))
+    check = CheckResult("2.2", "it spreads", "correctness", 9.0, 0.0, (case,))
+    result = Result("ada", "lab1_gossip", "", 9.0, 0.0, (check,))
+
+    assert list(statistics.common_failures([result])["what failed"]) == ["it waits"]
