@@ -62,7 +62,7 @@ class LedgerDoubts:
                 'not count, mark it "ignore" under [attempts]'
             )
             yield Doubt(why, "draft")
-        yield from self._on_team(slug, history)
+        yield from self._on_team(student, slug, history)
         if twin := self.twins.get(student):
             why = (
                 f"the ids {student} and {twin} differ only in leading zeros; if they "
@@ -132,8 +132,12 @@ class LedgerDoubts:
             why = "the lab's checks have changed since; grade the download again"
             yield Doubt(why, "changed-checks")
 
-    def _on_team(self, slug: str, history: History) -> Iterator[Doubt]:
+    def _on_team(self, student: str, slug: str, history: History) -> Iterator[Doubt]:
         settings = self._chooser.settings.lab(slug)
+        for upload, students in self._chooser.in_question.items():
+            if upload.lab == slug and student in students:
+                why = f"it is unknown who was in {upload.label.text}; see its line"
+                yield Doubt(why, "teams")
         if history.has_several_teams:  # a change of groups, and a choice of attempts
             reason: Reason = "attempt" if "attempt" in settings.accept else "teams"
             yield Doubt(SEVERAL_TEAMS, reason)

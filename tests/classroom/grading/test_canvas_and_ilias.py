@@ -82,3 +82,10 @@ def test_a_team_on_ilias_has_one_submission(course, bens):
     assert course.points() == dict.fromkeys(["ada", "ben", "cy"], 70)
     assert "nothing for ada, ben, cy," in said
     assert not feedback(course)
+
+
+@pytest.mark.parametrize("name", ["report.pdf", "plot.png", "notes.txt"])
+def test_any_upload_shows_a_member_of_a_team_on_ilias(course, name):
+    grade_ilias(course, {f"Team 1/{ADA}/{FILE}": 70, f"Team 1/{BEN}/{name}": 0})
+    assert course.points() == {"ada": 70, "ben": 70}
+    assert not decisions(course)

@@ -1,5 +1,7 @@
 """Whatever a run leaves out or changes, it tells the teacher."""
 
+import io
+import zipfile
 from datetime import datetime
 
 import pytest
@@ -73,6 +75,24 @@ def test_a_damaged_zip_withholds_the_grade(course, settings, folder, beside):
     lab = ["--assignment", SLUG] if folder != "ada" else []
     course.grade(course.download(f"{SLUG}.zip", files, 2), *lab, status=None)
     assert [*course.points().values()] == [None]
+
+
+@pytest.mark.parametrize(
+    ("archive", "points"), [("cut", None), ("crc", None), ("", 100)]
+)
+def test_full_points_do_not_excuse_a_damaged_zip(course, archive, points):
+    whole = io.BytesIO()
+    with zipfile.ZipFile(whole, "w") as file:
+        file.writestr(FILE if archive else "data.csv", notebook(99))
+    data = whole.getvalue()
+    damaged = {"cut": data[:60], "crc": data.replace(b"99", b"98")}
+    files = {"ada/final.zip": damaged.get(archive, data), f"ada/{FILE}": notebook(100)}
+    course.grade(course.download("a.zip", files))
+    assert course.points() == {"ada": points}
+
+    course.accept("attempt")
+    course.grade()
+    assert course.points() == {"ada": 100}
 
 
 def test_a_second_lab_of_most_students_raises_a_question(moodle):

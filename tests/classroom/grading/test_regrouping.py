@@ -66,6 +66,50 @@ def test_the_reports_row_corrects_a_group(term):
     assert term.points() == {"ada": 70, "cy": 70}
 
 
+def test_a_corrected_group_may_change_again(term):
+    grade(term, FIRST, Red=(4, 70))
+    said = grade(term, FIRST | {"ben": "Blue"}, Red=(4, 70))
+    term.write("names.csv", re.search(r"add to --names: (.*)", said)[1])
+    term.grade("--names", "names.csv")
+    assert term.points() == {"ada": 70}
+    assert not decisions(term)
+
+    assert "cy joined" in grade(term, SWAPPED, Red=(5, 90))
+    assert term.points() == {"ada": 90, "cy": 90}
+
+
+def grade_with_old_worksheet(term):
+    grade(term, FIRST, Red=(3, 70))
+    files = {f"{moodle_prefix('Red', 7)}/{SLUG}.ipynb": notebook(90)}
+    term.grade(term.download("b.zip", files, uploaded=datetime(2026, 11, 4, 10)))
+
+
+@pytest.mark.parametrize(
+    ("answer", "points"),
+    [(0, {"ada": 90, "ben": 90}), (1, {"ada": 90, "ben": 70, "cy": 90})],
+)
+def test_a_team_from_an_old_worksheet_is_asked_about(term, answer, points):
+    grade_with_old_worksheet(term)
+    write_sheet(term, SWAPPED, Red=4)
+    for _ in range(2):
+        said = term.grade()
+        assert [row["total"] for row in term.rows("term.csv")] == ["90", "", ""]
+
+    term.write("names.csv", re.findall(r"add to --names: ([^;\s]*)", said)[answer])
+    term.grade("--names", "names.csv")
+    assert term.points() == points
+    assert not decisions(term)
+
+
+def test_a_new_worksheet_confirms_the_team_of_an_old_one(term):
+    grade_with_old_worksheet(term)
+    for groups in FIRST, SWAPPED:
+        write_sheet(term, groups, Red=4)
+        term.grade()
+        assert term.points() == {"ada": 90, "ben": 90}
+        assert not decisions(term)
+
+
 def test_an_override_gives_points_to_a_student_who_joined(term):
     grade(term, FIRST, Red=(4, 70))
     grade(term, SWAPPED, Red=(4, 70))
@@ -159,6 +203,22 @@ def test_an_earlier_ledger_gives_the_team(term, stored, team):
     for _ in range(2):
         grade(term, SWAPPED, Red=(4, 70))
         assert term.points() == dict.fromkeys(team, 70)
+
+
+@pytest.mark.parametrize(
+    "confirmation", ['accept = ["attempt"]', '[attempts]\n{} = "counts"']
+)
+def test_a_team_that_was_confirmed_in_an_earlier_release_stays(term, confirmation):
+    grade(term, SWAPPED, Red=(4, 70))
+    (path,) = term.folder.glob("grades/ledger/attempts/*.json")
+    attempt = json.loads(path.read_text())
+    del attempt["team_source"]
+    path.write_text(json.dumps(attempt | {"first_team": ["ada", "ben"]}))
+    term.write("course.toml", SETTINGS + confirmation.format(path.stem))
+    for groups in SWAPPED, FIRST:
+        assert "or to ada and ben" in grade(term, groups, Red=(4, 70))
+        assert term.points() == {"ada": 70, "cy": 70}
+        assert not decisions(term)
 
 
 def test_groups_follow_another_column_of_ids(term):

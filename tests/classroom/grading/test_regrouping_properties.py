@@ -79,14 +79,15 @@ class GroupCourse:
     def written_by(self, student):
         return [work for work in self.works if student in work.authors]
 
-    def grade(self, day):
+    def grade(self, day, *, has_new_worksheet=True):
         latest = {work.group: work for work in self.works}
         rows = {}
         for student, group in self.group.items():
             # If her group has not submitted, Moodle shows her own last submission.
             shown = [latest[group]] if group in latest else self.written_by(student)
             rows[student] = group, shown[-1].when if shown else None
-        self.term.worksheet("sheet.csv", 1, rows)
+        if has_new_worksheet:
+            self.term.worksheet("sheet.csv", 1, rows)
         works = {
             f"{moodle_prefix(group, GROUPS.index(group) + 1)}/{SLUG}.ipynb": work
             for group, work in latest.items()
@@ -95,7 +96,7 @@ class GroupCourse:
         files = {path: notebook(work.points) for path, work in works.items()}
         dates = {path: work.when for path, work in works.items()}
         self.term.download("work.zip", files, uploaded=dates)
-        for name in "work.zip", "sheet.csv":
+        for name in ["work.zip", "sheet.csv"] if has_new_worksheet else ["work.zip"]:
             os.utime(name, (datetime(2026, 12, day, tzinfo=UTC).timestamp(),) * 2)
         return self.term.grade(*(["work.zip"] if files else []))
 
@@ -159,3 +160,20 @@ def test_groups_that_stay_need_no_decision(tmp_path, monkeypatch, seed):
         course.grade(day + 1)
         assert not course.check()
         assert not decisions(term)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", SEEDS)
+def test_a_forgotten_worksheet_leaves_no_wrong_grade(tmp_path, monkeypatch, seed):
+    term = Term(tmp_path, monkeypatch)
+    course = GroupCourse(term, random.Random(seed))
+    course.upload(1)
+    course.grade(2)
+    for _ in range(3):
+        course.regroup()
+    course.upload(2)
+    course.grade(3, has_new_worksheet=False)
+    course.grade(3)
+    for row in term.rows("term.csv"):
+        works = course.written_by(row["student"])
+        assert row["total"] in ("", str(works[-1].earned if works else 0))

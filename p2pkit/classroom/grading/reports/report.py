@@ -12,11 +12,12 @@ from p2pkit.classroom.grading.folder import GradesFolder
 from p2pkit.classroom.grading.gradebook import Grade
 from p2pkit.classroom.grading.overrides import Override
 from p2pkit.classroom.grading.reports.deadlines import deadline_remarks
-from p2pkit.classroom.grading.reports.regroupings import regroupings
+from p2pkit.classroom.grading.reports.regroupings import regroupings, team_questions
 from p2pkit.classroom.grading.reports.spreadsheets import NO_NAMES, UNREAD
 from p2pkit.classroom.grading.result_facts import OtherPoints, WrongTicket
 from p2pkit.classroom.grading.results import Result
 from p2pkit.classroom.grading.submissions.extensions import date_in
+from p2pkit.classroom.grading.submissions.register import key_of
 from p2pkit.classroom.grading.submissions.statuses import reopened_in
 from p2pkit.classroom.labs.check import earned
 from p2pkit.classroom.labs.lab import in_order
@@ -80,6 +81,7 @@ def report_on(
         lab = _LabReport(folder, slug, grades, excused)
         report.decisions += lab.decisions()
         report.information += lab.information(rules.get(slug))
+    report.decisions += team_questions(folder)
     report.information += regroupings(folder)
     for lines, reasons in (
         (report.decisions, chooser.unassigned),
@@ -413,7 +415,10 @@ def _unmatched_entries(folder: GradesFolder) -> Iterator[str]:
     if unknown := sorted(folder.settings.attempts.keys() - ledger.attempts.keys()):
         yield f"[attempts] names unknown ids: {', '.join(unknown)}"
     labels = ((attempt.label, attempt.lab) for attempt in folder.chooser.attempts)
-    if unused := folder.register.unused_rows(labels):
+    used = {key_of(attempt.own_key) for attempt in folder.chooser.attempts}
+    if unused := [
+        key for key in folder.register.unused_rows(labels) if key not in used
+    ]:
         yield f"--names applies to no work for: {'; '.join(unused)}"
 
 

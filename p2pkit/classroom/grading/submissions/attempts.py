@@ -11,11 +11,12 @@ from p2pkit.classroom.grading.notebooks import digest
 from p2pkit.classroom.grading.settings import Settings
 from p2pkit.classroom.grading.submissions.platforms import Label
 
-TeamSource = Literal["", "gradebook", "roster", "shared"]
+TeamSource = Literal["", "gradebook", "roster", "shared", "outdated", "regrouped"]
 """The table that gave a group's upload its team; empty until it is first graded.
 
 That is the lab's own gradebook, the roster of a course with one lab so far, or a table
-that is shared with other labs.
+that is shared with other labs. An outdated worksheet is older than the upload. A team
+that release 2.3 has changed is "regrouped" until it is next graded.
 """
 
 
@@ -50,6 +51,7 @@ class Sighting(msgspec.Struct, frozen=True, order=True):
     is_unread: bool = False  # whether it is no notebook, such as a PDF file
     status: str = ""  # in the worksheet that gave `when`
     is_picture: bool = False  # and came with no report; release 2.2 did not check that
+    is_damaged: bool = False  # whether it is a zip, or part of one, that cannot be read
 
 
 class Attempt(msgspec.Struct, frozen=True):
@@ -64,6 +66,7 @@ class Attempt(msgspec.Struct, frozen=True):
     is_group: bool = False  # whether its label names a group
     disputed: tuple[str, ...] = ()  # students whom only some of the newest exports name
     team_source: TeamSource = ""
+    other_team: tuple[str, ...] = ()  # that of a worksheet which may be the right one
     is_untouched: bool = False  # whether it is known to be the handout, without work
 
     @property
@@ -105,6 +108,11 @@ class Attempt(msgspec.Struct, frozen=True):
         """The first cell of its row in a table of names, as CSV."""
         text = f"{self.lab}/{self.label.text}"
         return '"' + text.replace('"', '""') + '"' if {*text} & {*',"'} else text
+
+    @property
+    def own_key(self) -> str:
+        """The first cell of a row in a table of names that is for it alone."""
+        return f"{self.lab}/{self.id}"
 
     @property
     def path(self) -> Path:

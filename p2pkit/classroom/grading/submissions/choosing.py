@@ -132,6 +132,8 @@ class Chooser:
         By id, an attempt's uploads, oldest first.
     left_out, unassigned
         By id, why an attempt counts for nobody although no later one replaces it.
+    in_question
+        By group's upload, the students of whom it is unknown whether it is theirs.
     open_labs
         The labs with work that may be any student's, or another lab's.
     """
@@ -150,6 +152,12 @@ class Chooser:
         owners = Owners(attempts, self.assignments, register, settings)
         self.attempts = [*map(owners.assigned, attempts)]
         self.worksheets = Worksheets(self.attempts, downloads, register, settings)
+        self.attempts = [
+            owners.outdated(attempt)
+            if attempt.is_group and self.worksheets.is_outdated(attempt)
+            else attempt
+            for attempt in self.attempts
+        ]
         self.ignored_ids = ignored_ids(self.attempts, settings)
         self.ignored: dict[tuple[str, str], list[Attempt]] = {}
         self.left_out: dict[str, str] = {}
@@ -166,6 +174,12 @@ class Chooser:
         )
         self._find_uploads(standing)
         self._group_by_student()
+        self.in_question: dict[Attempt, set[str]] = {}
+        for attempt in self.paired:
+            students = owners.in_question(attempt)
+            if students and attempt.id not in self.ignored_ids:
+                self.in_question[attempt] = students
+                self.open_labs.add(attempt.lab)
         # By lab, the notebooks of other labs that were sent to its assignment
         self._strays: dict[str, list[Attempt]] = defaultdict(list)
         for attempt in self.paired:
@@ -426,7 +440,11 @@ class Chooser:
                     yield Assumption(f"{rival.id} {why}")
         elif rivals and last.time and last.time.earliest == -inf:
             yield Assumption(Guess.NEWEST_DOWNLOAD.value, Guess.NEWEST_DOWNLOAD)
-        if names := ", ".join(sorted(self._beaten[counts.id])):
+        beaten = self._beaten[counts.id]
+        if names := ", ".join(sorted(name for name in beaten if beaten[name])):
+            text = f"{counts.path.name} counts, but the damaged {names} may hold work"
+            yield Assumption(text)
+        if names := ", ".join(sorted(name for name in beaten if not beaten[name])):
             text = f"{counts.path.name} {Guess.BY_NAME.value} {names}"
             yield Assumption(text, Guess.BY_NAME)
         for other in pool.eligible:

@@ -51,6 +51,7 @@ from p2pkit.classroom.grading.submissions.platforms import (
 )
 from p2pkit.classroom.grading.submissions.register import Register, Unassigned, names_in
 from p2pkit.classroom.grading.submissions.spare_uploads import (
+    ARCHIVES,
     COPY,
     Substance,
     first_by_name,
@@ -61,9 +62,6 @@ from p2pkit.classroom.grading.submissions.times import date_text
 from p2pkit.classroom.grading.submissions.untouched import is_untouched
 
 __all__ = ["Collection", "Register", "Remark", "found", "names_in"]
-
-ARCHIVES = ".zip", ".rar", ".7z", ".tar", ".gz", ".tgz", ".bz2", ".xz", DAMAGED
-"""The endings of files that may hide a better notebook than the one beside them."""
 
 FILLER_WORDS = re.compile(
     r"(final|finished|done|new|old|draft|fixed|solution|solved|submission|abgabe|fertig"
@@ -250,8 +248,11 @@ class Collection:
         for place, candidate in enumerate(files):
             sha, is_blank = _read(candidate)
             has_work = not all(attempt.is_untouched for attempt in attempts.values())
-            is_attachment = has_work and candidate.file.suffix.lower() not in ARCHIVES
-            if (sha, candidate.label.text) in hashes or (is_attachment and not sha):
+            # Any file shows that its uploader is in the team.
+            is_known = any(text == candidate.label.text for _, text in hashes)
+            is_extra = has_work and is_known and not sha
+            is_attachment = is_extra and candidate.file.suffix.lower() not in ARCHIVES
+            if is_attachment or (sha, candidate.label.text) in hashes:
                 continue
             hashes.append((sha, candidate.label.text))
             sighting = Sighting(
@@ -265,6 +266,8 @@ class Collection:
                 beside=hashes[0][0] if place else "",
                 is_unread=candidate.is_unread,
                 is_picture=Substance.by_ending(candidate.file) == Substance.PICTURE,
+                is_damaged=candidate.file in self._files.unreadable
+                or candidate.file.suffix == DAMAGED,
             )
             attempt = Attempt(
                 slug,

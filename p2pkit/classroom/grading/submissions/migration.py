@@ -171,7 +171,11 @@ def with_first_team(attempt: Attempt, old: OldAttempt) -> Attempt:
     if old.first_team == ():
         return structs.replace(attempt, team_source="shared")
     team = old.first_team or attempt.students
-    return structs.replace(attempt, students=team, team_source="gradebook")
+    if {*map(str.casefold, team)} == {*map(str.casefold, attempt.students)}:
+        return structs.replace(attempt, team_source="gradebook")
+    return structs.replace(
+        attempt, students=team, other_team=attempt.students, team_source="regrouped"
+    )
 
 
 class _Old(NamedTuple):

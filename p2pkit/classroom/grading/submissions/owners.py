@@ -2,7 +2,9 @@
 
 A group's upload belongs to those who were in the group when it was first graded. Only
 the teacher changes that: in the table of names, or by giving the lab a gradebook of its
-own. A student's upload changes its owner only by name and number in that gradebook.
+own. If a worksheet from before the upload gave the team, and the next one differs, the
+teacher is asked. A student's upload changes its owner only by name and number in the
+lab's gradebook.
 """
 
 from collections import defaultdict
@@ -51,6 +53,17 @@ class Owners:
         self._labs_of_row: dict[str, set[str]] = defaultdict(set)
         self._team_uploads: dict[tuple[str, str], list[Attempt]] = defaultdict(list)
         self._graded = self._graded_uploads(attempts)
+        self._corrected = {
+            (attempt.group, attempt.file): students
+            for attempt in attempts
+            if (students := register.names.get(key_of(attempt.own_key)))
+        }
+        self._confirmed = {
+            attempt.group
+            for attempt in attempts
+            if settings.attempts.get(attempt.id) == "counts"
+            or "attempt" in settings.lab(attempt.lab).accept
+        }
         # As they are stored, by lab and label
         self._owners: dict[tuple[str, str], tuple[str, ...]] = {}
         for attempt in sorted(attempts, key=attrgetter("sightings"), reverse=True):
@@ -71,12 +84,35 @@ class Owners:
     def assigned(self, attempt: Attempt) -> Attempt:
         """Return an attempt with its students, or with the reason why it has none."""
         assigned = self._by_label(attempt)
+        if students := self._corrected.get((attempt.group, attempt.file)):
+            return structs.replace(
+                _unassigned(attempt),
+                students=students,
+                is_listed=True,
+                is_group=assigned.is_group,
+                team_source="gradebook" if assigned.is_group else "",
+            )
         if not attempt.label.team or assigned.is_listed or not assigned.students:
             return assigned
         # A team of ILIAS has a folder for each member who has uploaded a file.
         uploads = self._team_uploads[attempt.lab, attempt.label.team]
         team = {id_ for upload in uploads for id_ in self._by_label(upload).students}
         return structs.replace(assigned, students=tuple(sorted(team)))
+
+    def outdated(self, attempt: Attempt) -> Attempt:
+        """Return an assigned attempt that is newer than today's worksheet."""
+        first = self._graded.get((attempt.group, attempt.file))
+        is_settled = first and first.team_source in ("gradebook", "regrouped")
+        if is_settled or attempt.team_source != "gradebook":
+            return attempt
+        return structs.replace(attempt, team_source="outdated")
+
+    def in_question(self, attempt: Attempt) -> set[str]:
+        """Return the students of whom the teacher must say if an upload is theirs."""
+        is_accepted = "teams" in self.settings.lab(attempt.lab).accept
+        if not attempt.other_team or is_accepted or attempt.group in self._confirmed:
+            return set()
+        return {*attempt.students} ^ {*attempt.other_team}
 
     def _by_label(self, attempt: Attempt) -> Attempt:
         label = attempt.label
@@ -127,16 +163,31 @@ class Owners:
         if first is None or attempt.is_own:
             return self._by_todays_tables(attempt)
         source = first.team_source
-        if source != "gradebook":
-            today = self._by_todays_tables(_unassigned(attempt))
-            if today.team_source == "gradebook":
+        team = self._todays_ids(first.students)
+        other = self._todays_ids(first.other_team)
+        today = self._by_todays_tables(_unassigned(attempt))
+        match source:
+            case "regrouped":  # it gave grades only if the teacher had confirmed it
+                source = "gradebook"
+                is_confirmed = attempt.group in self._confirmed
+                team, other = (other, team) if is_confirmed else (team, ())
+            case "outdated" if today.team_source == "gradebook":
+                source = "gradebook"
+                other = today.students if {*today.students} != {*team} else ()
+            case "roster" | "shared" if today.team_source == "gradebook":
                 return today
-            if self._source(attempt.lab) == "roster":
+            case "shared" if self._source(attempt.lab) == "roster":
                 source = "roster"
-        team = tuple(self._ids.get(key_of(id_), id_) for id_ in first.students)
         return structs.replace(
-            _unassigned(attempt), students=team, is_group=True, team_source=source
+            _unassigned(attempt),
+            students=team,
+            is_group=True,
+            team_source=source,
+            other_team=other,
         )
+
+    def _todays_ids(self, stored: Sequence[str]) -> tuple[str, ...]:
+        return tuple(self._ids.get(key_of(id_), id_) for id_ in stored)
 
     def _graded_uploads(
         self, attempts: Sequence[Attempt]

@@ -33,6 +33,9 @@ PICTURES = re.compile(r"\.(png|jpe?g|gif|bmp|tiff?|webp|heic|svg|pcap(ng)?)")
 
 REPORTS = ".pdf", ".docx", ".odt"
 
+ARCHIVES = ".zip", ".rar", ".7z", ".tar", ".gz", ".tgz", ".bz2", ".xz", DAMAGED
+"""The endings of files that may hide a better notebook than the one beside them."""
+
 
 class Substance(IntEnum):
     """What a file holds; a higher one counts before a lower one."""
@@ -57,6 +60,11 @@ def substance(attempt: Attempt) -> Substance:
     if attempt.is_unread:
         return max(Substance.by_ending(attempt.path), Substance.REPORT)
     return Substance.HANDOUT if attempt.is_untouched else Substance.WORK
+
+
+def is_attachment(path: PurePath) -> bool:
+    """Return whether a file is no notebook, and cannot hold one."""
+    return not NOTEBOOK.fullmatch(path.name) and path.suffix.lower() not in ARCHIVES
 
 
 def name_rank(name: str) -> tuple[bool, int]:
@@ -88,12 +96,12 @@ def first_by_name(attempts: Sequence[Attempt]) -> list[Attempt]:
 
 def split_spares(
     attempts: Sequence[Attempt], chosen: Container[str], ignored: Container[str]
-) -> tuple[list[Attempt], list[Attempt], dict[str, set[str]]]:
+) -> tuple[list[Attempt], list[Attempt], dict[str, dict[str, bool]]]:
     """Return the attempts that stand for a submission, and those that are only spares.
 
     The former keep only the sightings in such submissions. `chosen` and `ignored` have
     the ids that the teacher has marked. The third value has, by id, the names of the
-    work that an attempt beat.
+    work that an attempt beat, and whether each is damaged.
     """
 
     def rank(file: _File) -> tuple[int, ...]:
@@ -103,21 +111,24 @@ def split_spares(
         return False, attempt.id not in ignored, *preference(attempt, sighting)
 
     kept: dict[str, set[Sighting]] = defaultdict(set)
-    beaten: dict[str, set[str]] = defaultdict(set)
+    beaten: dict[str, dict[str, bool]] = defaultdict(dict)
     for files in _by_submission(attempts):
         best = max(map(rank, files))
         for attempt, sighting in (file for file in files if rank(file) == best):
             kept[attempt.id].add(sighting)
             beaten[attempt.id] |= {
-                PurePath(seen.path).name
+                PurePath(seen.path).name: any(
+                    each.is_damaged for each in other.sightings
+                )
                 for other, seen in files
                 if other.file != attempt.file
                 and other.id not in ignored
                 and substance(other) > Substance.HANDOUT
                 and not sighting.label.replaces(seen.label)
+                and not (seen.label.team and is_attachment(other.path))
             }
             if len(files) == 1:
-                beaten[attempt.id].update(sighting.rivals)
+                beaten[attempt.id] |= dict.fromkeys(sighting.rivals, False)
     standing = [
         structs.replace(attempt, sightings=tuple(sorted(kept[attempt.id])))
         for attempt in attempts

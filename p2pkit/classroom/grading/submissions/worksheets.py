@@ -197,6 +197,14 @@ class Worksheets:
             return ""
         return self.register.status_of(attempt.label, attempt.students, attempt.lab)
 
+    def is_outdated(self, attempt: Attempt) -> bool:
+        """Return whether today's worksheet lists a time from before a file's upload."""
+        listed_s = unix_time(self._listed_today(attempt) or "", self.settings)
+        if not listed_s:
+            return False
+        first = self._versions([attempt])[0]
+        return _Listed(listed_s, "", 0).is_before(first.uploaded.earliest)
+
     def leavers(self, attempt: Attempt) -> set[str]:
         """Return those of a group's upload who are in another group today, or none."""
         if not attempt.is_group:
