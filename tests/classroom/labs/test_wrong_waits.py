@@ -6,6 +6,8 @@ import pytest
 
 from p2pkit.classroom.labs import LabSession, find
 from p2pkit.classroom.labs.check_report import CheckReport
+from p2pkit.classroom.labs.lab import hidden_ticket_of
+from p2pkit.harness import LocalSubject
 from tests.classroom.labs.solutions import COURSE
 from tests.classroom.labs.solved_classes import names_with
 from tests.classroom.labs.wrong_waits import (
@@ -172,3 +174,17 @@ def test_an_untested_rule_has_neither_a_tick_nor_a_cross():
     untested = [text for text in paragraphs if "not tested" in text]
     assert untested
     assert not any("&#10003;" in text or "&#10007;" in text for text in untested)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("timeout_s", "share"), [(0.02, 0.8), (0.03, 1), (5.0, 1)])
+def test_the_timeout_for_a_want_earns_the_same_under_every_secret(timeout_s, share):
+    digest = "Digest(tuple(sorted(self.known)))"
+    edit = "repair", digest, f"{digest}, {timeout_s}"
+    subject = LocalSubject(names_with("lab1_gossip", edit))
+    lab = find("lab1_gossip")
+    cases = [lab.case("3.1", "generic", hidden_ticket_of(x), {}) for x in "abcdefgh"]
+
+    shares = [lab["3.1"].examine(subject, case).share for case in cases]
+
+    assert shares == pytest.approx([share] * len(cases))

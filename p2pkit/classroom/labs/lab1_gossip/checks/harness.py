@@ -51,6 +51,11 @@ STEPS_PER_ROUND = 8
 """How often a simulated neighbor looks for a request to answer."""
 
 
+def slowest_reply_s(case: Case) -> float:
+    """Return the longest time that a simulated neighbor takes to answer a request."""
+    return config_of(case).round_s / STEPS_PER_ROUND
+
+
 def new_node(subject: Subject, name: str, case: Case) -> OneNode:
     return OneNode(subject.protocol(name, SPEC), config_of(case), NEIGHBORS, case.seed)
 
@@ -68,7 +73,7 @@ def next_recipient(
     node: OneNode, case: Case, within_s: float, is_wanted: Callable[[Any], bool]
 ) -> Address | None:
     """Wait for a request, and return its recipient; None if none is sent."""
-    step_s = config_of(case).round_s / STEPS_PER_ROUND
+    step_s = slowest_reply_s(case)
     for _ in range(ceil(within_s / step_s) + 1):
         for packet in node.wait(step_s):
             if is_wanted(packet.message):

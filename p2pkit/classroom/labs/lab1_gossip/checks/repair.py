@@ -12,6 +12,7 @@ from p2pkit.classroom.labs._deadlines import (
     next_sent,
     wait_longer,
 )
+from p2pkit.classroom.labs._pace import excused, times_of
 from p2pkit.classroom.labs._repeatable import same_run
 from p2pkit.classroom.labs._runs import on_sockets, play_each, success_rate, verdict_on
 from p2pkit.classroom.labs.check import Case, check, deduction, essential
@@ -26,7 +27,9 @@ from p2pkit.classroom.labs.lab1_gossip.checks.harness import (
     next_recipient,
     rumors_in,
     run_rounds,
+    slowest_reply_s,
 )
+from p2pkit.classroom.labs.lab1_gossip.checks.waits import TIMEOUT, time_timeout
 from p2pkit.classroom.labs.lab1_gossip.runs import informed, rumor_texts, spread_overlay
 from p2pkit.classroom.labs.lab1_gossip.wire import (
     SPEC,
@@ -71,6 +74,9 @@ RUMOR_3 = b"fog at the cape"
 NO_DIGEST = "your node sent no Digest when one was due"
 NO_EMPTY_WANT = "a node that lacks nothing sends no Want, even if the peer lacks some"
 _REPAIR_HOPS = "the hop count grows by one in a repair too"
+
+MAX_DRAWS = 24
+"""So many digests all go to the same 4 of 8 neighbors with probability 6e-8."""
 
 PARTITION_S = 2.0
 HEAL_AT_S = 12.0
@@ -123,7 +129,10 @@ def exchanges_digests(subject: Subject, case: Case) -> Verdict:
     answered = _check_want(subject, node, case)
     node._begin_case()
     findings += _check_digest_reply(node, held_ids)
-    findings.append(answered)
+    if answered.holds or (pace := _time_want(subject, case)).holds:
+        findings.append(answered)
+    else:
+        findings += [replace(pace, weight=0.0), excused(pace, answered)]
     if all(finding.holds for finding in findings):  # or it would repeat a failure
         findings.append(deduction(_check_large_difference(subject, case)))
         no_want = apart(NO_EMPTY_WANT, lambda: _check_no_empty_want(subject, case))
@@ -269,8 +278,12 @@ def _check_later_repairs(subject: Subject, case: Case) -> Finding:
 def _check_want(subject: Subject, node: OneNode, case: Case) -> Finding:
     """Answer the next digest with a request for one known and one unknown rumor."""
     node._begin_case()
-    period_s = config_of(case).repair_s
-    peer = next_recipient(node, case, period_s, _is_digest)
+    # A node that still waits for this peer's earlier reply would take one Want for two.
+    asked = {x.peer for x in node.ctx.log if x.kind == "sent" and _is_digest(x.value)}
+    for _ in range(MAX_DRAWS):
+        peer = _slow_recipient(node, case, config_of(case).repair_s)
+        if peer not in asked:
+            break
     want = Want((rumor_id(RUMOR), rumor_id(RUMOR_3)))
     wanted = node.hear(peer or 0, want)
     if not wanted:
@@ -282,6 +295,32 @@ def _check_want(subject: Subject, node: OneNode, case: Case) -> Finding:
         holds=rumors_in(wanted) == [RUMOR] and len(wanted) == 1,
     )
     return seen_in(node, only_if(peer or finding.holds, NO_DIGEST, finding))
+
+
+def _slow_recipient(node: OneNode, case: Case, within_s: float) -> Address | None:
+    """Return the recipient of the next digest, once its slowest reply is due."""
+    if peer := next_recipient(node, case, within_s, _is_digest):
+        due_s = times_of(node, Digest)[-1] + slowest_reply_s(case)
+        node.wait(max(0.0, due_s - node.ctx.now_s))
+    return peer
+
+
+def _time_want(subject: Subject, case: Case) -> Finding:
+    """Time the wait for the reply to the first digest."""
+
+    def informed_node() -> OneNode:
+        node = new_node(subject, "Repair", case)
+        node.hear(0, Tell(RUMOR))
+        return node
+
+    digests = informed_node().wait(config_of(case).repair_s).only(Digest)
+
+    def replied_after(delay_s: float) -> tuple[OneNode, bool]:
+        node = informed_node()
+        node.wait(digests[0].at_s + delay_s)
+        return node, not node.hear(digests[0].to, Want((rumor_id(RUMOR),)))
+
+    return time_timeout(case, Want, replied_after) if digests else ask(TIMEOUT, True)
 
 
 def _late_answer(
@@ -297,7 +336,7 @@ def _late_answer(
         node = new_node(subject, "Repair", case)
         for body in held:
             node.hear(0, Tell(body))
-        peer = next_recipient(node, case, 2 * period_s, _is_digest)
+        peer = _slow_recipient(node, case, 2 * period_s)
         if peer and reply:
             node.hear(peer, reply)
         return wait_longer(node, MAX_LATE_SHARE * period_s)

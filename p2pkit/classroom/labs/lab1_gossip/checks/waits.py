@@ -1,6 +1,7 @@
-"""The waits of a `Monger`: for the next round, and for a reply."""
+"""The waits of a station: for the next round, and for a reply."""
 
 from bisect import bisect_left
+from collections.abc import Callable
 from itertools import pairwise
 from statistics import median
 
@@ -11,10 +12,10 @@ from p2pkit.classroom.labs.lab1_gossip.checks.harness import (
     NEIGHBORS,
     ROUNDS,
     RUMOR,
-    STEPS_PER_ROUND,
     is_copy,
     next_recipient,
     run_rounds,
+    slowest_reply_s,
 )
 from p2pkit.classroom.labs.lab1_gossip.wire import (
     SPEC,
@@ -33,6 +34,7 @@ PACE_RULE = (
 )
 MAX_DRIFT = 0.04  # of a round: in twelve rounds, more would change the number of copies
 
+TIMEOUT = "it waits long enough for a reply"
 TICK_S = 0.001  # the precision of a measured timeout
 
 
@@ -41,7 +43,7 @@ def time_waits(subject: Subject, case: Case) -> Finding:
     for time_wait in time_rounds, _time_round_after_reply:
         if not (pace := time_wait(subject, case)).holds:
             return pace
-    return _time_timeout(subject, case)
+    return _time_known(subject, case)
 
 
 def time_rounds(subject: Subject, case: Case) -> Finding:
@@ -76,32 +78,44 @@ def _time_round_after_reply(subject: Subject, case: Case) -> Finding:
     return seen_in(node, pace)
 
 
-def _time_timeout(subject: Subject, case: Case) -> Finding:
-    """Find the delay from which a reply is ignored, if our neighbors are that slow."""
-    round_s = config_of(case).round_s
-    reply_s = round_s / STEPS_PER_ROUND
-    claim = "it waits long enough for a reply"
+def _time_known(subject: Subject, case: Case) -> Finding:
+    """Time the wait for the reply to the first copy."""
     copies = run_rounds(_new_monger(subject, case, k=1), case, 1)
     if not copies:
-        return ask(claim, True)
+        return ask(TIMEOUT, True)
 
-    def replied_after(ticks: int) -> tuple[OneNode, bool]:
-        """Return a node whose first copy got a reply, and whether it went on."""
+    def replied_after(delay_s: float) -> tuple[OneNode, bool]:
         node = _new_monger(subject, case, k=1)
-        node.wait(copies[0].at_s + (ticks + 0.5) * TICK_S)
+        node.wait(copies[0].at_s + delay_s)
         node.hear(copies[0].to, Known(rumor_id(RUMOR)))
         return node, bool(run_rounds(node, case, 2))
 
-    delays = range(round(reply_s / TICK_S))
-    node, is_ignored = replied_after(delays[-1])
-    if not is_ignored or replied_after(0)[1]:  # or no reply stops it, however prompt
-        return ask(claim, True)
-    ticks = bisect_left(delays, True, key=lambda delay: replied_after(delay)[1])
+    limit = f", and less than the {seconds(config_of(case).round_s)} of a round"
+    return time_timeout(case, Known, replied_after, limit)
+
+
+def time_timeout(
+    case: Case,
+    reply: type,
+    replied_after: Callable[[float], tuple[OneNode, bool]],
+    limit: str = "",
+) -> Finding:
+    """Find the delay from which a reply is ignored, if our neighbors are that slow.
+
+    `replied_after` returns a node whose request got a reply, and whether it ignored it.
+    """
+    reply_s = slowest_reply_s(case)
+    delays_s = [(tick + 0.5) * TICK_S for tick in range(round(reply_s / TICK_S))]
+    node, is_ignored = replied_after(reply_s)
+    if not is_ignored or replied_after(delays_s[0])[1]:  # or it ignores any reply
+        return ask(TIMEOUT, True)
+    ticks = bisect_left(delays_s, True, key=lambda delay_s: replied_after(delay_s)[1])
+    waited = f"it waited {ticks * TICK_S:g} s for a {reply.__name__}"
     finding = ask(
-        claim,
+        TIMEOUT,
         False,
-        f"more than {reply_s:g} s, and less than the {seconds(round_s)} of a round",
-        f"it waited {ticks * TICK_S:g} s for a Known, and ignored a later one",
+        f"more than {reply_s:g} s{limit}",
+        f"{waited}, and ignored a later one",
         "the default timeout of `self.ask` is half a round",
     )
     return seen_in(node, finding)
