@@ -40,8 +40,20 @@ def quoted(
     shown = list(entries[-LAST_EVENTS:])
     gap = [gap_line(len(entries) - len(shown))] if len(entries) > len(shown) else []
     events = *before, *gap, *run._lines(shown, list(records))
-    run._excerpts_s[events] = shown[0].at_s if shown else 0.0
+    run._excerpts_s[events] = _sent_s(run, shown[0]) if shown else 0.0
     return events
+
+
+def _sent_s(run: Run, entry: Entry) -> float:
+    """Return when a message left, since a replay has only those sent from its start."""
+    sends = run.journal.of("sent") if entry.way == "heard" else ()
+    times_s = (
+        sent.at_s
+        for sent in sends
+        if (sent.node, sent.peer, sent.data) == (entry.peer, entry.node, entry.data)
+        and sent.at_s <= entry.at_s
+    )
+    return max(times_s, default=entry.at_s)
 
 
 def with_log(run: Run, finding: Finding, events: tuple[str, ...]) -> Finding:

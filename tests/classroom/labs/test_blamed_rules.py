@@ -238,3 +238,13 @@ def test_a_history_names_nodes_as_the_log_does():
     [call] = history_of(run)
 
     assert str(call).endswith(f"  {run.names[3]}.write(1) -> 1")
+
+
+def test_a_replay_of_lab_13_has_the_addresses_and_keys_of_the_log():
+    session = LabSession(*solution_with(13, 'b"implied_port"', 'b"implied"'))
+    first, *_ = (x for x in session._examine("6.1").events if "<-" in x)
+
+    fields = dict(session.replay("6.1")._marks[0].fields)
+
+    assert f"<- {fields['from']}: " in first
+    assert f"id={fields['id']}, info_hash={fields['info_hash']}" in first

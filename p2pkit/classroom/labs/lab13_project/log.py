@@ -5,6 +5,8 @@ from dataclasses import dataclass, field
 from ipaddress import IPv4Address
 from typing import Any, cast
 
+from msgspec.structs import replace
+
 from p2pkit.classroom.labs.evidence import quoted
 from p2pkit.classroom.labs.lab13_project.wire import Output
 from p2pkit.core import Record, RemoteProtocolError, brief, format_address
@@ -12,6 +14,7 @@ from p2pkit.core.libraries import bdecode
 from p2pkit.harness import Run, Scenario
 from p2pkit.harness.scenarios.comparison import Text, abridged
 from p2pkit.harness.scenarios.message_journal import Entry, Journal, shown_value
+from p2pkit.observe.frames import Mark
 
 COMMAND_TIMEOUT_S = 20.0
 
@@ -101,6 +104,14 @@ def datagram_text(data: bytes) -> str:
     >>> datagram_text(b"i7e")
     "b'i7e'"
     """
+    name, fields = _name_and_fields(data)
+    if not fields:
+        return brief(data)
+    return f"{name}({', '.join(f'{key}={text}' for key, text in fields)})"
+
+
+def _name_and_fields(data: bytes) -> tuple[str, tuple[tuple[str, str], ...]]:
+    """Return the name and the fields of a datagram; none if it is no message."""
     match fields_of(data):
         case {b"y": b"q", b"t": tid, b"q": bytes(method), b"a": dict(values)}:
             name = _as_text(method)
@@ -110,10 +121,9 @@ def datagram_text(data: bytes) -> str:
             name = "error"
             values = {b"e": error}
         case _:
-            return brief(data)
+            return "", ()
     pairs = (b"t", tid), *values.items()
-    texts = (f"{_as_text(key)}={_field_text(key, value)}" for key, value in pairs)
-    return f"{name}({', '.join(texts)})"
+    return name, tuple((_as_text(key), _field_text(key, value)) for key, value in pairs)
 
 
 def _as_text(name: bytes) -> str:
@@ -170,6 +180,17 @@ class KrpcRun(Run):
         typed = f"{command.number} {command.text}"
         first = f"T={command.at_s:.3f} your node gets the command {typed!r}"
         return quoted(self, entries, [first], command.printed)
+
+    def _message_marks(self, from_s: float | None) -> list[Mark]:
+        """Return the messages of a replay, with the addresses and fields of the log."""
+        marks = []
+        for mark in super()._message_marks(from_s):
+            source = self.addresses.get(mark.source, mark.source)
+            target = self.addresses.get(mark.target, mark.target)
+            fields = _name_and_fields(mark.data)[1] or mark.fields
+            ends = ("from", source), ("to", target)
+            marks.append(replace(mark, fields=(*ends, *fields)))
+        return marks
 
     def _lines(self, messages: list[Entry], records: list[Record]) -> list[str]:
         lines = [(entry.at_s, self._line(entry)) for entry in messages]
