@@ -45,10 +45,11 @@ def seconds(time_s: float) -> str:
 
     Examples
     --------
-    >>> seconds(0.30000004), seconds(12.0)
-    ('0.3 s', '12 s')
+    >>> seconds(0.30000004), seconds(12.0), seconds(0.001)
+    ('0.3 s', '12 s', '0.001 s')
     """
-    return f"{round(time_s, 2) + 0.0:g} s"
+    rounded_s = round(time_s, 2) or round(time_s, 3)
+    return f"{rounded_s + 0.0:g} s"
 
 
 def timed(
