@@ -280,10 +280,12 @@ def _check_want(subject: Subject, node: OneNode, case: Case) -> Finding:
     node._begin_case()
     # A node that still waits for this peer's earlier reply would take one Want for two.
     asked = {x.peer for x in node.ctx.log if x.kind == "sent" and _is_digest(x.value)}
+    period_s = config_of(case).repair_s
+    peer = _slow_recipient(node, case, period_s)
     for _ in range(MAX_DRAWS):
-        peer = _slow_recipient(node, case, config_of(case).repair_s)
         if peer not in asked:
             break
+        peer = _slow_recipient(node, case, period_s)
     want = Want((rumor_id(RUMOR), rumor_id(RUMOR_3)))
     wanted = node.hear(peer or 0, want)
     if not wanted:
