@@ -78,6 +78,15 @@ def test_a_corrected_group_may_change_again(term):
     assert term.points() == {"ada": 90, "cy": 90}
 
 
+def test_a_row_that_gives_a_group_one_member_asks_nothing(term):
+    term.write("names.csv", f"{SLUG}/Red_7,ada")
+    term.write("course.toml", f'names = "names.csv"\n{SETTINGS}')
+    for groups in FIRST, dict.fromkeys(FIRST, "Next"):
+        grade(term, groups, Red=(4, 70))
+        assert term.points() == {"ada": 70}
+        assert not decisions(term)
+
+
 def grade_with_old_worksheet(term):
     grade(term, FIRST, Red=(3, 70))
     files = {f"{moodle_prefix('Red', 7)}/{SLUG}.ipynb": notebook(90)}

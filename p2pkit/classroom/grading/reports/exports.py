@@ -259,7 +259,9 @@ def _worksheet(rows: _Rows, sheet: Roster, slug: str, notes: list[str]) -> Table
 
 def _is_other_worksheet(rows: _Rows, sheet: Roster) -> bool:
     """Return whether a worksheet has none of the submissions' participant numbers."""
-    labels = [grade.entry.label for _, grade in rows if grade.entry.is_own]
+    entries = (grade.entry for _, grade in rows)
+    # The table of names may give a group's upload to one student.
+    labels = [entry.label for entry in entries if entry.is_own and not entry.is_listed]
     submitted = {label.number for label in labels if label.platform == "moodle"}
     return bool(submitted) and submitted.isdisjoint(_participants(sheet))
 
