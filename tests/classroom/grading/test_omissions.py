@@ -1,6 +1,7 @@
 """Whatever a run leaves out or changes, it tells the teacher."""
 
 import io
+import re
 import zipfile
 from datetime import datetime
 
@@ -108,6 +109,15 @@ def test_a_second_lab_of_most_students_raises_a_question(moodle):
     moodle.grade("work.zip", "--assignment", SLUG, "--assignment", NEXT)
     assert not decisions(moodle)
     assert moodle.points(NEXT) == dict.fromkeys(UPLOADS, 70)
+
+
+@pytest.mark.parametrize(("answer", "labs"), [(0, {SLUG, NEXT}), (1, {SLUG})])
+def test_the_question_on_a_second_lab_has_each_answers_options(moodle, answer, labs):
+    moodle.grade(download(moodle, FILE, f"{NEXT}.ipynb"))
+    options = re.findall(r"(?: --assignment \w+)+", decisions(moodle)[0])
+    moodle.grade("work.zip", *options[answer].split())
+    assert {row["lab"] for row in moodle.rows("grades.csv") if row["points"]} == labs
+    assert not decisions(moodle)
 
 
 def test_a_time_after_every_file_may_be_a_new_upload(moodle):

@@ -31,7 +31,7 @@ MIXED = (
 
 SECOND_LAB = (
     "{} is for {}, but most of its students also sent {}, which is not graded from it; "
-    "name each lab that its assignment collects: grade it with --assignment LAB"
+    "grade it with {} if its assignment collects that too, and else with {}"
 )
 
 RIVALS = (
@@ -206,7 +206,11 @@ class Assignments:
         if (others := common - labs) and not is_mistake:
             name = max(self.downloads[other].name for other in same)
             texts = (" and ".join(sorted(slugs)) for slugs in (labs, others))
-            self._mixed[id_] = SECOND_LAB.format(name, *texts)
+            options = (
+                " ".join(f"--assignment {slug}" for slug in sorted(slugs))
+                for slugs in (labs | others, labs)
+            )
+            self._mixed[id_] = SECOND_LAB.format(name, *texts, *options)
 
     def _labs_sent(self, downloads: list[str]) -> list[set[str]]:
         return _labs_by_submitter(
