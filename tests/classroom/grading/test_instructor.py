@@ -5,6 +5,7 @@ from pathlib import Path
 import pandas as pd
 import pytest
 
+from p2pkit.classroom.grading.reports.spreadsheets import UNREAD
 from p2pkit.classroom.grading.results import CheckResult, Result, encode_result
 from p2pkit.classroom.lab_files import read
 
@@ -71,7 +72,11 @@ def test_the_table_has_the_students_who_handed_in_nothing(course, monkeypatch, c
     (course / "grades").mkdir()
     graded = [Result("007", "lab1_gossip", "", 100, 70)]
     (course / "grades" / "grades.json").write_bytes(encode_result(graded))
-    (course / "grades" / "term.csv").write_text("student,total\n007,70\n008,0\nNA,0\n")
+    (course / "grades" / "term.csv").write_text(
+        "student,notes\n007,\n008,lab1_gossip: no submission\n"
+        "NA,lab1_gossip: no submission; lab2_search: excused\n"
+        f'009,"lab0_wire: no submission; lab1_gossip: {UNREAD}"\n'
+    )
     monkeypatch.chdir(course)
     cells = {cell.id: cell.source for cell in read(LABS / "instructor.ipynb").cells}
     namespace = {}
@@ -80,8 +85,15 @@ def test_the_table_has_the_students_who_handed_in_nothing(course, monkeypatch, c
         exec(cells[name], namespace)
 
     points = namespace["table"].points
-    assert points.isna().to_dict() == {"007": False, "008": True, "NA": True}
-    assert "No submission from 2 of 3 students:\n008, NA" in capsys.readouterr().out
+    assert points.isna().to_dict() == {
+        "007": False,
+        "008": True,
+        "NA": True,
+        "009": True,
+    }
+    printed = capsys.readouterr().out
+    assert "No submission from 2 of 4 students:\n008, NA\n" in printed
+    assert f"No grade for 1 of 4 students ({UNREAD}):\n009\n" in printed
 
 
 def test_the_tables_show_every_student_check_and_failure(
