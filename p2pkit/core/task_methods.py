@@ -34,7 +34,11 @@ def as_task(method: Callable[..., Any]) -> Callable[..., Any]:
         site = tasks.check_site(sys._getframe(1), wrapper.__name__)
         coroutine = wrapper.__wrapped__(self, *args, **kwargs)
         if tasks.current is not None:
-            task = tasks.start(coroutine, None, site)
+            try:
+                task = tasks.start(coroutine, None, site)
+            except RecursionError:
+                coroutine.close()  # or Python also warns that it was never awaited
+                raise
             if site.use != AWAITED:
                 tasks.expect_use(task)
             return task

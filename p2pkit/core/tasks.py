@@ -219,6 +219,7 @@ class AsyncTask[T](AsyncCall[T]):
         except StopIteration as stop:
             result = stop.value
         except Exception as error:  # noqa: BLE001  # `_fail` delivers or raises it
+            self.coroutine.close()  # at the recursion limit, it may not have begun
             self._fail(error, is_first=is_first)
             return
         except BaseException as error:
