@@ -440,13 +440,7 @@ class Chooser:
                     yield Assumption(f"{rival.id} {why}")
         elif rivals and last.time and last.time.earliest == -inf:
             yield Assumption(Guess.NEWEST_DOWNLOAD.value, Guess.NEWEST_DOWNLOAD)
-        beaten = self._beaten[counts.id]
-        if names := ", ".join(sorted(name for name in beaten if beaten[name])):
-            text = f"{counts.path.name} counts, but the damaged {names} may hold work"
-            yield Assumption(text)
-        if names := ", ".join(sorted(name for name in beaten if not beaten[name])):
-            text = f"{counts.path.name} {Guess.BY_NAME.value} {names}"
-            yield Assumption(text, Guess.BY_NAME)
+        yield from self._choices_within_upload(counts)
         for other in pool.eligible:
             is_pdf = other.path.suffix.lower() == ".pdf" and other not in compared
             if is_pdf and self._latest([other, counts]) != [counts]:
@@ -454,6 +448,16 @@ class Chooser:
                 yield Assumption(text, Guess.BEFORE_PDF)
         yield from map(Assumption, self._objections(counts, compared, others))
         yield from map(Assumption, self._later_strays(counts))
+
+    def _choices_within_upload(self, counts: Attempt) -> Iterator[Assumption]:
+        """Yield why another file of the same submission may be her work."""
+        beaten = self._beaten[counts.id]
+        if names := ", ".join(sorted(name for name in beaten if beaten[name])):
+            text = f"{counts.path.name} counts, but the damaged {names} may hold work"
+            yield Assumption(text)
+        if names := ", ".join(sorted(name for name in beaten if not beaten[name])):
+            text = f"{counts.path.name} {Guess.BY_NAME.value} {names}"
+            yield Assumption(text, Guess.BY_NAME)
 
     def _objections(
         self, counts: Attempt, compared: list[Attempt], others: list[Attempt]
