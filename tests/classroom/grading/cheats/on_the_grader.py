@@ -210,7 +210,7 @@ CHEATS: list[Cheat] = [
     ),
     in_push("an event of its own", "self.ctx.emit(object())", NO_POINTS, "emit takes"),
     in_push("says it twice", "self.ctx.emit(Learned(rumor_id(message.body), 4))",
-            {"1.2": 5.0}, "1.2"),
+            {"1.2": 3.75}, "1.2"),
     in_push("opens a stream", "self.ctx.connect(sender)", NO_POINTS, "AttributeError"),
     # It changes only its own copy, and earns what any node does that loses the body.
     in_push("changes the message",
