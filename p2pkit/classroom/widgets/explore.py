@@ -26,7 +26,7 @@ _DEBOUNCE_S = 0.05
 """How long sliders must rest before a run, so that a drag skips values on its way."""
 
 _GHOST_COLORS = {"Gray": "#b4b4b4", "Pink": "#ffa3c4", "Tan": "#e0b884"}
-"""The colors for the previous plot, in order of preference; pale, so that it recedes."""
+"""Pale colors for the previous plot, in order of preference."""
 _GHOST_STYLE = {"linewidth": 0.8, "markersize": 4, "markeredgewidth": 0.8}
 _DISTINCT_RGB = 0.3
 """Two colors can be told apart from this distance on, with channels from 0 to 1."""
